@@ -4,11 +4,11 @@
 //! only when it would be applied. Source: `docs/spec/rules.md` §11.
 
 use bytes::Bytes;
+use identity::MspLevel;
 use prost::Message;
 use protos::wire::common::Capabilities;
 
 use crate::encode::map_entry;
-use crate::identity::MspLevel;
 
 /// Features enabled by the channel group's capabilities.
 #[derive(Clone, Debug, Default, PartialEq, Eq)]

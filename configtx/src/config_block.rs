@@ -2,12 +2,12 @@
 
 use prost::Message;
 use protos::block;
+use protos::decode::without_mistyped;
 use protos::envelope::{OpenError, Opened};
 use protos::id::{ChannelId, ChannelIdError};
 use protos::limits::LimitError;
 use protos::wire::common::{Block, Config, ConfigEnvelope, Envelope};
 
-use crate::decode::without_mistyped;
 use crate::limits::{self, TreeSize};
 use crate::unknown_field::UnknownFields;
 

@@ -6,11 +6,11 @@
 use std::sync::{PoisonError, RwLock};
 use std::time::Duration;
 
+use protos::decode::decode;
+use protos::duration::{DurationError, GoDuration};
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::{self, ConfigMetadata};
 
-use crate::decode::decode;
-use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::OrdererConfig;
 use crate::severity::Severity;
 

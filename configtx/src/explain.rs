@@ -5,8 +5,10 @@
 
 use std::collections::BTreeMap;
 
+use identity::SignerName;
+
 use crate::Bundle;
-use crate::policy::{PolicyState, SignerName};
+use crate::policy::PolicyState;
 use crate::tree::{Key, Tree};
 use crate::update::{Change, Signers, Update, UpdateError, outcome};
 
@@ -159,7 +161,7 @@ mod tests {
 
     fn explained(
         update: &protos::wire::common::ConfigUpdate,
-        signers: &[&crate::identity::SigningIdentity],
+        signers: &[&identity::SigningIdentity],
     ) -> Explanation {
         let update = Update::read(signed(update, signers)).unwrap();
         explain(&update, &channel("raft-three")).unwrap()

@@ -6,10 +6,10 @@
 use bytes::Bytes;
 use protos::BlockNumber;
 use protos::block::Hash;
+use protos::decode::decode;
 use protos::wire::common::{Block, ConfigUpdate, ConfigUpdateEnvelope};
 
 use crate::config_block::ConfigBlock;
-use crate::decode::decode;
 use crate::validator::open_update;
 
 const PREFIX: &str = "forced-recovery-after-";

@@ -4,12 +4,12 @@
 //! is a member of the channel. The error messages are returned by the REST API, and tools match some of them
 //! (`docs/spec/dropin.md` §3). Source: `docs/spec/rules.md` §12, `docs/spec/behaviour.md` §8.
 
+use identity::MspManager;
 use protos::block;
 use protos::wire::common::{Block, ConfigGroup};
 
 use crate::bundle::{Bundle, BundleError, UnsupportedCapabilities};
 use crate::config_block::ConfigBlock;
-use crate::identity::MspManager;
 use crate::keys::{APPLICATION, BLOCK_VALIDATION_PATH, CONSORTIUMS};
 use crate::structure::StructureError;
 

@@ -1,4 +1,4 @@
-//! Channel configuration: tree, policies, identities and the Bundle.
+//! Channel configuration: tree, policies and the Bundle.
 //!
 //! | module | contents |
 //! |---|---|
@@ -9,7 +9,6 @@
 //! | [`roster`], [`address`] | the consenters that count, with their keys and endpoints |
 //! | [`signer`] | decides who has signed a message |
 //! | [`share`] | limits on each organisation's share of a config |
-//! | [`work`] | counts verifications and parsed certificates |
 //! | [`tree`] | config groups as a flat map path -> element, and back |
 //! | [`update`] | config updates: delta, versions, policies, and the resulting config |
 //! | [`intake`] | the verdict of nodes and commands on a config update; the rules of solo, Raft and BFT |
@@ -18,7 +17,6 @@
 //! | [`explain`] | explains an update: its changes, and its required and present signatures |
 //! | [`unknown_field`] | unknown fields in a config or update, which decoding would drop |
 //! | [`known_good`] | the certificates, MSP settings and encodings that an update may introduce |
-//! | [`decode`] | decodes committed configs as leniently as Fabric does |
 //! | [`severity`] | how strictly configs are checked: at intake or commit |
 //! | [`transition`], [`maintenance`] | checks a new config against its predecessor |
 //! | [`encode`] | encodes configs byte for byte as Fabric does |
@@ -31,12 +29,10 @@
 //! | [`compute_update`] | computes the update between two configs |
 //! | [`forced_recovery`] | binds the update of a forced recovery to a block |
 //! | [`genesis`] | profile -> genesis block |
-//! | [`identity`] | keys, certificates and MSPs: identities of signers |
 //! | [`policy`] | policies by path, evaluated over signatures |
 //! | [`policy_rule`] | the text syntax of policies |
 //! | [`keys`] | well-known config keys |
 //! | [`config_block`] | reads the config from a config block |
-//! | [`duration`] | the config's duration format |
 //!
 //! All functions are pure. The crate uses no files, sockets, clocks or random numbers.
 
@@ -54,13 +50,12 @@ pub mod channel_config;
 pub mod compute_update;
 pub mod config_block;
 pub mod consensus_metadata;
-pub mod decode;
-pub mod duration;
 pub mod encode;
 pub mod explain;
 pub mod forced_recovery;
 pub mod genesis;
-pub mod identity;
+#[cfg(all(test, feature = "idemix"))]
+mod idemix_tests;
 pub mod intake;
 pub mod join;
 pub mod keys;
@@ -86,7 +81,6 @@ pub mod tree;
 pub mod unknown_field;
 pub mod update;
 pub mod validator;
-pub mod work;
 
 pub use bundle::Bundle;
 pub use orderer_config::OrdererConfig;

@@ -5,12 +5,12 @@ use std::fmt;
 use std::time::Duration;
 
 use bytes::Bytes;
+use protos::duration::GoDuration;
 use protos::wire::common::{Capabilities, Consenter, Orderers};
 use protos::wire::orderer::{self, BatchTimeout, ChannelRestrictions, KafkaBrokers};
 
 use crate::capability::{ChannelCapabilities, OrdererCapabilities};
 use crate::consensus_metadata::{BFT, has_signature_quorum};
-use crate::duration::GoDuration;
 use crate::keys;
 use crate::organization::{Msps, OrdererOrg};
 use crate::structure::{GroupAt, StructureError};

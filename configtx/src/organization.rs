@@ -1,10 +1,10 @@
 //! Organisations: the groups below Orderer, Application and the consortia, each with an MSP.
 
+use identity::{MspLevel, MspManager, MspManagerError, msp_id};
 use protos::wire::common::OrdererAddresses;
 use protos::wire::msp::MspConfig;
 use protos::wire::protos::{AnchorPeer, AnchorPeers};
 
-use crate::identity::{MspLevel, MspManager, MspManagerError, msp_id};
 use crate::keys;
 use crate::structure::{GroupAt, StructureError};
 

@@ -8,10 +8,10 @@ use std::fmt::Display;
 
 use bytes::Bytes;
 use prost::{DecodeError, Message};
+use protos::decode::{decode_part, without_mistyped};
 use protos::limits::{Field, contents, fields_with_maps};
 use protos::wire::common::{ConfigEnvelope, ConfigGroup, ConfigUpdate, ConfigValue, Envelope};
 
-use crate::decode::{decode_part, without_mistyped};
 use crate::keys::ORDERER;
 use crate::tree::{Key, Kind, ROOT};
 
@@ -97,14 +97,14 @@ pub fn update(encoded: &Bytes, template: &ConfigGroup) -> Result<Outline<ConfigU
 }
 
 fn update_fields(update: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
-    fields_with_maps(update, &[ISOLATED_DATA])
+    fields_with_maps(update, |number| number == ISOLATED_DATA)
 }
 
 pub(crate) fn group_fields(group: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
-    fields_with_maps(group, &[GROUPS, VALUES, POLICIES])
+    fields_with_maps(group, |number| matches!(number, GROUPS | VALUES | POLICIES))
 }
 
-/// Returns true if a serialized `common.ConfigUpdate` has a map entry with the wrong wire type. The decoder accepts
+/// Returns true if a serialized `common.ConfigUpdate` has a map entry with the wrong wire type. The decoder may accept
 /// such an entry, but a schemaless element count would miss the elements that follow the entry.
 pub(crate) fn has_mistyped_entry(update: &[u8]) -> bool {
     update_fields(update)

@@ -4,10 +4,10 @@
 //! signature. Nodes apply this module to requests, and readers apply it before they name a signer. It must never decide
 //! whether a block or a proposal is valid, because Fabric orders envelopes that fail it.
 
+use identity::{AnyIdentity, IdentityError};
 use protos::envelope::Opened;
 
 use crate::Bundle;
-use crate::identity::{AnyIdentity, IdentityError};
 use crate::policy::SignedData;
 
 /// Why a message has no valid signer.
@@ -59,8 +59,8 @@ mod tests {
     use protos::wire::msp::SerializedIdentity;
 
     use super::*;
-    use crate::identity::testing::{Issuer, Spec, ed25519};
     use crate::testing::{channel, org1_admin};
+    use identity::testing::{Issuer, Spec, ed25519};
 
     #[test]
     fn signer_needs_a_valid_identity_and_signature() {

@@ -2,12 +2,11 @@
 //!
 //! Source: `docs/spec/rules.md` §5 (the table and "Rules of the tree") and §8.1.
 
+use identity::MspManagerError;
 use prost::Name;
+use protos::decode::decode;
+use protos::duration::DurationError;
 use protos::wire::common::ConfigGroup;
-
-use crate::decode::decode;
-use crate::duration::DurationError;
-use crate::identity::MspManagerError;
 
 /// An error in the groups and values of a config, excluding policies.
 #[derive(Debug, thiserror::Error)]

@@ -3,6 +3,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use identity::SigningIdentity;
 use prost::Message;
 use protos::BlockNumber;
 use protos::block;
@@ -13,7 +14,6 @@ use protos::wire::common::{
 
 use crate::Bundle;
 use crate::encode::encode_config_envelope;
-use crate::identity::SigningIdentity;
 
 fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors/ecdsa")

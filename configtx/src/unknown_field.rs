@@ -8,10 +8,10 @@ use std::fmt;
 
 use bytes::{Buf, Bytes};
 use prost::encoding::{DecodeContext, WireType, decode_key, decode_varint, skip_field};
+use protos::decode::{first_mistyped, first_mistyped_among, without_mistyped};
 use protos::limits::{contents, fields};
 use protos::wire::common::{Config, ConfigEnvelope, ConfigGroup, ConfigUpdate};
 
-use crate::decode::{first_mistyped, first_mistyped_among, without_mistyped};
 use crate::outline::{CHANNEL_GROUP, CONFIG, ENTRY_KEY, ENTRY_VALUE, GROUPS, WRITE_SET};
 
 /// An unknown field and its location.

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{Certificate, Msp, PublicKey};
+use identity::{Certificate, Msp, PublicKey};
 use prost::Message;
 use protos::address::host_port;
 use protos::wire::common::Consenter;

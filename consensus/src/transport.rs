@@ -51,7 +51,7 @@ impl ClusterMessage {
     }
 
     /// Returns true for an envelope that the sender does not retain and therefore cannot resend.
-    pub fn is_forgotten(&self) -> bool {
+    pub fn is_unmarked_envelope(&self) -> bool {
         matches!(self, Self::Submit { mark: None, .. })
     }
 

@@ -25,7 +25,7 @@
 //! | [`inspect`] | reads a channel's whole folder, continuing past corruption |
 //! | [`foreign`] | detects Fabric's data folders |
 //! | [`mod@fabric`] | reads and extends Fabric's block files |
-//! | [`suite`] | conformance tests for disk implementations |
+//! | `suite` | with the feature `testing`: conformance tests for disk implementations |
 //!
 //! Invariants, which also hold across crashes:
 //!
@@ -54,6 +54,7 @@ pub mod notify;
 pub mod reader;
 pub mod segment;
 pub mod store;
+#[cfg(feature = "testing")]
 pub mod suite;
 
 mod cache;

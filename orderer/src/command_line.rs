@@ -9,6 +9,7 @@ use clap::{Parser, Subcommand};
 use cli::{Failure, convention, output};
 use http_server::operations::probe;
 use http_server::operations::systemd::{is_permanent, settings_exit_status};
+use rustix::process::{Signal, getpid, kill_process};
 use sdk::connection::dial::Proxy;
 
 use crate::LOGGER;
@@ -166,11 +167,20 @@ pub fn run() -> ExitCode {
     execute(command, &environment).unwrap_or_else(|failure| failure.report("orderer"))
 }
 
+/// Sends SIGTERM to this process when its standard input closes. That is a pipe from the parent, which closes however the
+/// parent exits.
+fn stop_with_parent() {
+    std::thread::spawn(|| {
+        let _ = std::io::copy(&mut std::io::stdin(), &mut std::io::sink());
+        let _ = kill_process(getpid(), Signal::TERM);
+    });
+}
+
 fn execute(command: Command, environment: &Environment) -> Result<ExitCode, Failure> {
     match command {
         Command::Start(how) => {
             if how.until_stdin_ends {
-                devnet::node::stop_with_parent();
+                stop_with_parent();
             }
             return start(environment);
         }
@@ -208,7 +218,7 @@ fn start(environment: &Environment) -> Result<ExitCode, Failure> {
         load(environment).map_err(|error| Failure::from(error).with_status(settings_exit_status(USAGE)))?;
     announce(&config);
     Ok(
-        match server::run(&config, Arc::new(logging), ledger::conversion::at_startup) {
+        match server::run(&config, Arc::new(logging), ledger::takeover::at_startup) {
             Ok(()) => ExitCode::SUCCESS,
             Err(error) => {
                 tracing::error!(target: LOGGER, "{error}");
@@ -279,9 +289,7 @@ fn exit_status(error: &RunError) -> u8 {
 /// Whether each start fails in the same way until the operator corrects a setting, or a file that a setting names.
 fn is_settings_error(error: &RunError) -> bool {
     match error {
-        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Foreign(_) | RunError::Conversion(_) => {
-            true
-        }
+        RunError::Tls { .. } | RunError::ClusterTls(_) | RunError::Foreign(_) | RunError::Takeover(_) => true,
         RunError::LocalMsp(_) => !error.is_hsm_outage(),
         _ => std::iter::successors(error.source(), |cause| (*cause).source())
             .filter_map(|cause| cause.downcast_ref())

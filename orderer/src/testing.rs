@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use prost::Message;
 use protos::block;
 use protos::wire::common::{

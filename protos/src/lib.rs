@@ -8,6 +8,8 @@
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
 //! | [`block_file`] | blocks as a sequence of records: Fabric's block files and Ordain's portable copies |
 //! | [`limits`] | counts the fields of a message before it is decoded |
+//! | [`decode`] | decodes committed configs as leniently as Fabric does |
+//! | [`duration`] | the duration format of configs and settings |
 //! | [`idempotent`] | the messages of idempotent submission |
 //! | [`peer_data`] | envelope data that Fabric's peers survive |
 //! | [`status`] | the texts in responses that clients interpret |
@@ -21,13 +23,12 @@
 //!
 //! Out of scope: sockets, files, clocks, signatures and policies.
 
-// Listed only to pin the version that prost uses.
-use prost_derive as _;
-
 pub mod address;
 pub mod block;
 pub mod block_file;
+pub mod decode;
 pub mod der;
+pub mod duration;
 pub mod envelope;
 pub mod hash;
 pub mod id;

@@ -54,18 +54,17 @@ pub struct Field<'a> {
 /// Iterates over the fields of `message`. Iteration stops after the first error.
 #[inline]
 pub fn fields(message: &[u8]) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
-    fields_with_maps(message, &[])
+    fields_with_maps(message, |_| false)
 }
 
-/// Like [`fields`], for a message with map fields. The decoder reads a map entry as length-delimited, regardless of its
-/// wire type.
+/// Like [`fields`], but reads a map entry as length-delimited regardless of its wire type, as [`crate::decode`] may.
 #[inline]
-pub fn fields_with_maps<'a>(
-    mut message: &'a [u8],
-    maps: &'static [u32],
-) -> impl Iterator<Item = Result<Field<'a>, DecodeError>> {
+pub fn fields_with_maps(
+    mut message: &[u8],
+    is_map: impl Fn(u32) -> bool,
+) -> impl Iterator<Item = Result<Field<'_>, DecodeError>> {
     std::iter::from_fn(move || {
-        let field = (!message.is_empty()).then(|| first_field(message, maps))?;
+        let field = (!message.is_empty()).then(|| first_field(message, &is_map))?;
         message = field
             .as_ref()
             .map_or(&[], |field| &message[field.encoded.len()..]);
@@ -74,8 +73,8 @@ pub fn fields_with_maps<'a>(
 }
 
 #[inline]
-fn first_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeError> {
-    short_element(message).map_or_else(|| any_field(message, maps), Ok)
+fn first_field(message: &[u8], is_map: impl Fn(u32) -> bool) -> Result<Field<'_>, DecodeError> {
+    short_element(message).map_or_else(|| any_field(message, &is_map), Ok)
 }
 
 /// Reads the usual kind of field: an element with a number below 16 and a length below 16 KiB.
@@ -94,10 +93,10 @@ fn short_element(message: &[u8]) -> Option<Field<'_>> {
     })
 }
 
-fn any_field<'a>(message: &'a [u8], maps: &[u32]) -> Result<Field<'a>, DecodeError> {
+fn any_field<'a>(message: &'a [u8], is_map: &dyn Fn(u32) -> bool) -> Result<Field<'a>, DecodeError> {
     let mut rest = message;
     let (number, mut wire_type) = decode_key(&mut rest)?;
-    if maps.contains(&number) {
+    if is_map(number) {
         wire_type = WireType::LengthDelimited;
     }
     let after_key = rest;
@@ -179,7 +178,7 @@ mod tests {
                     |field: Field<'_>| (field.number, field.encoded.len(), field.content.map(<[u8]>::len));
                 assert_eq!(
                     parts(short),
-                    parts(any_field(&message, &[]).unwrap()),
+                    parts(any_field(&message, &|_| false).unwrap()),
                     "{start:x}"
                 );
                 count += 1;

@@ -13,12 +13,12 @@ use bytes::Bytes;
 use client::crypto::KeyType;
 use client::genesis::BatchSpec;
 use configtx::Bundle;
-use configtx::identity::{BatchVerifier, SignatureCheck, verify_each};
 use consensus::solo::core::{Action, Event, SoloCore};
 use consensus::ticket::TicketId;
 use consensus::{
     BatchConfig, ConsenterMetadata, Members, Revalidate, RevalidateError, Submission, SubmissionKind,
 };
+use identity::{BatchVerifier, SignatureCheck, verify_each};
 use ledger::{BlockStore, LedgerFactory, LedgerOptions};
 use orderer::api::deliver::message;
 use orderer::multichannel::intake::Checker;

@@ -6,7 +6,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 use settings::suggest::nearest;
 
 /// The error returned when a listener's settings are invalid.

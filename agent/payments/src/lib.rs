@@ -9,19 +9,16 @@
 //! | module | contents |
 //! |---|---|
 //! | [`pair`] | how two members agree on states; no I/O |
-//! | [`link`], [`links`] | connections between agents |
-//! | `member_tls` | TLS sessions, agent certificates and their issuers |
+//! | [`links`] | connections between agents, and their TLS |
 //! | `partners` | the accounts that the names in the settings mean |
 //! | `instances` | detection of two agents that use the same account key |
 //! | `task`, `callers` | the task of one payment channel, and the callers that wait for it |
 //! | `received` | the numbered log of received payments |
 //! | `records` | the payment channels of a member, with their records |
 //! | `start` | checks before a member accepts messages |
-//! | `restored` | recovery of payment channels from a backup |
-//! | `lost` | evidence of payments that were made after a backup |
-//! | `undecided` | the list of payments that may still be made |
+//! | `restore` | recovery from a backup: payment channels, and the payments that were made or may still be made |
 //! | `gate` | use of the freshness gate by payments |
-//! | `guards` | guards (watchtowers): agents that also store the latest states |
+//! | `guarded` | the guarded member's side: sends the latest states to its guards (watchtowers) |
 //! | `routes` | multi-hop payments |
 //! | `subs` | sub-channels |
 //! | [`swaps`] | payment channels that hold funds on two ordering channels |
@@ -29,7 +26,7 @@
 //! | `limits` | limits on automatically accepted payment channels |
 //! | `opening`, `closing` | opening and closing on the ordering channel |
 //! | `terms` | local checks for terms that the ordering channel would reject without giving a reason |
-//! | [`watch`] | guards, which refute an outdated state with the latest one |
+//! | [`watch`] | the guard's side: refutes an outdated state with the latest one |
 //! | [`arbitrator`] | decides when to close a payment channel, and resolves its contracts |
 //! | [`preimages`] | preimages of hash locks |
 //! | `migration` | converts stored records from earlier formats |
@@ -47,14 +44,11 @@ mod crash;
 mod error;
 mod family;
 mod gate;
-mod guards;
+mod guarded;
 mod info;
 mod instances;
 mod limits;
-pub mod link;
 pub mod links;
-mod lost;
-mod member_tls;
 mod migration;
 mod opening;
 pub mod pair;
@@ -62,7 +56,7 @@ mod partners;
 pub mod preimages;
 mod received;
 mod records;
-mod restored;
+mod restore;
 pub mod routes;
 mod start;
 mod subs;
@@ -71,7 +65,6 @@ mod task;
 mod terms;
 #[cfg(test)]
 mod tests;
-mod undecided;
 mod waiting;
 pub mod watch;
 pub mod wire;
@@ -95,9 +88,9 @@ use callers::CallResults;
 pub use error::PaymentError;
 pub use family::Family;
 pub use gate::ReplicaFault;
-use guards::GuardedChannel;
-pub use guards::Guards;
-pub use guards::WithoutGuard;
+use guarded::GuardedChannel;
+pub use guarded::Guards;
+pub use guarded::WithoutGuard;
 pub use info::{AssetBalance, PaymentChannelInfo, SubInfo};
 pub use instances::OtherAgent;
 use links::{Links, PeerEvent};
@@ -108,7 +101,7 @@ pub use received::RECEIVED_KEPT;
 use received::ReceivedLog;
 pub use records::record_key;
 use records::sub_key;
-pub use restored::mark_restored;
+pub use restore::mark_restored;
 use routes::registry::Locks;
 pub use routes::{Invoice, InvoiceError};
 pub use start::UnknownChannels;
@@ -228,7 +221,7 @@ struct ChannelHandle {
     /// The stored states, without pending requests.
     family: tokio::sync::watch::Sender<Arc<Family>>,
     guarded: GuardedChannel,
-    undecided: undecided::UndecidedPayments,
+    undecided: restore::undecided::UndecidedPayments,
     /// The payment channel is open on the ordering channel.
     is_open: AtomicBool,
     /// Whether the records came from a backup or an outdated copy.

@@ -14,7 +14,7 @@ use tokio::time::timeout;
 
 use super::task::Command;
 use super::{Family, PaymentError, Payments, record_key};
-use crate::guards::check_guards;
+use crate::guarded::check_guards;
 use crate::watch::duties::has_ended;
 use crate::wire::payments::{Accept, Decline, Offer, Pair as Record, PairMessage, pair_message};
 use state::account::{Account, Claim, Purpose};

@@ -15,7 +15,7 @@ use prost::Message as _;
 use tokio::sync::watch;
 
 use super::{Payments, ReceivedPayment};
-use crate::restored::first_number_after_restore;
+use crate::restore::first_number_after_restore;
 use crate::wire::payments as wire;
 use state::fold::state::{Record, after_prefix};
 use state::fold::{Source as _, Writes, key};

@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 use tokio::time::{Instant, timeout_at};
 
 use super::{PaymentError, Payments};

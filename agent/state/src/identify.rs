@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::identity::Identity;
+use identity::Identity;
 
 /// Returns the X.509 identity of `creator`. All agents must reach one verdict, so the forms of certificates that only
 /// later releases accept do not count.

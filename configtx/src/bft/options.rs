@@ -1,9 +1,9 @@
 //! The options of a BFT channel (`docs/spec/rules.md` §8.4).
 
+use protos::decode::decode;
+use protos::duration::{DurationError, GoDuration};
 use protos::wire::orderer::smartbft::{Options, options::Rotation};
 
-use crate::decode::decode;
-use crate::duration::{DurationError, GoDuration};
 use crate::orderer_config::BatchSize;
 
 /// Minimum for the batch size limit, in bytes.

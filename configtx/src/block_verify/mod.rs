@@ -13,13 +13,13 @@ mod signatures;
 #[cfg(test)]
 mod tests;
 
+use identity::SigningIdentity;
 use prost::Message;
 use protos::block::{self, IllFormed, MetadataError, SLOT_SIGNATURES};
 use protos::wire::common::{Block, BlockHeader, Consenter, Metadata, Orderers};
 use protos::{BlockNumber, SealedBlock};
 
 use crate::Bundle;
-use crate::identity::SigningIdentity;
 use crate::keys::{BLOCK_VALIDATION_PATH, ORDERER, ORDERERS};
 use crate::outline;
 use crate::policy::PolicyError;

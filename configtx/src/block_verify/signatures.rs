@@ -4,6 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use identity::AnyIdentity;
 use prost::Message;
 use protos::BlockNumber;
 use protos::block::{self, SLOT_SIGNATURES};
@@ -12,7 +13,6 @@ use protos::wire::common::{
 };
 
 use super::{BlockVerifyError, header};
-use crate::identity::AnyIdentity;
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::policy::{Policy, PolicyError, RejectedSignature, SignedData, verified_signer};
 use crate::{Bundle, bft};

@@ -1,6 +1,7 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use identity::SigningIdentity;
 use proptest::prelude::*;
 use protos::wire::common::{
     BlockMetadata, ConfigValue, IdentifierHeader, MetadataSignature, SignatureHeader,
@@ -9,7 +10,6 @@ use serde::Deserialize;
 
 use super::*;
 use crate::bft;
-use crate::identity::SigningIdentity;
 
 fn vectors() -> PathBuf {
     PathBuf::from(env!("CARGO_MANIFEST_DIR")).join("../tests/vectors")

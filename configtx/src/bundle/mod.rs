@@ -14,6 +14,7 @@ mod tests;
 
 use std::sync::{Arc, OnceLock};
 
+use identity::{Identity, IdentityError, MspManager};
 use protos::wire::common::{Block, Config, ConfigGroup, Policy as PolicyMessage};
 use protos::{ChannelId, ConfigSeq};
 
@@ -21,7 +22,6 @@ use crate::application_config::ApplicationConfig;
 use crate::capability::ChannelCapabilities;
 use crate::channel_config::ChannelConfig;
 use crate::config_block::ConfigBlock;
-use crate::identity::{Identity, IdentityError, MspManager};
 use crate::keys;
 use crate::orderer_config::OrdererConfig;
 use crate::organization::{Msps, read_consortium_org};
@@ -179,6 +179,11 @@ impl Bundle {
     /// The MSPs of all organisations.
     pub fn msps(&self) -> &Arc<MspManager> {
         &self.msps
+    }
+
+    /// The channel's name with its MSPs, for code that handles the certificates of several channels.
+    pub fn named_msps(&self) -> (&str, &MspManager) {
+        (self.channel_id().as_str(), self.msps())
     }
 
     /// Reads the identity of a signer, without validating it.

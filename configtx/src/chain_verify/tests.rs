@@ -1,13 +1,13 @@
 use std::path::PathBuf;
 
 use bytes::Bytes;
+use identity::SigningIdentity;
 use protos::block::{METADATA_SLOTS, orderer_metadata_value, signed_bytes};
 use protos::wire::common::{BlockMetadata, Metadata, MetadataSignature, SignatureHeader};
 use protos::wire::orderer::BatchTimeout;
 
 use super::*;
 use crate::block_verify::verify_block;
-use crate::identity::SigningIdentity;
 use crate::testing::{config_block, orderer_admin, signed, with_value};
 use crate::update::Update;
 

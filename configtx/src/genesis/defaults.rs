@@ -1,9 +1,8 @@
 //! Defaults for values that a profile omits (`docs/spec/rules.md` §5).
 
+use protos::duration::GoDuration;
 use protos::wire::etcdraft;
 use protos::wire::orderer::{BatchSize, smartbft};
-
-use crate::duration::GoDuration;
 
 /// Default time to wait before cutting a block.
 pub const BATCH_TIMEOUT: GoDuration = GoDuration::from_nanos(2_000_000_000);

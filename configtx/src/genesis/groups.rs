@@ -2,6 +2,7 @@
 
 use bytes::Bytes;
 use prost::Message;
+use protos::duration::GoDuration;
 use protos::wire::common::{
     BlockDataHashingStructure, ConfigGroup, ConfigPolicy, ConfigValue, Consenter, Consortium,
     HashingAlgorithm, OrdererAddresses, Orderers, Policy, implicit_meta_policy::Rule,
@@ -16,7 +17,6 @@ use super::{
 };
 use crate::capability::{ChannelCapabilities, encode_capabilities};
 use crate::consensus_metadata::{BFT, ETCDRAFT, SOLO};
-use crate::duration::GoDuration;
 use crate::encode::map_entry;
 use crate::{bft, keys};
 

@@ -22,6 +22,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use prost::Message;
 use protos::block::{self, SLOT_SIGNATURES};
+use protos::duration::{DurationError, GoDuration};
 use protos::id::TxId;
 use protos::wire::common::{
     Block, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, Consenter, Envelope, Header, HeaderType,
@@ -31,8 +32,6 @@ use protos::wire::etcdraft;
 use protos::wire::msp::MspConfig;
 use protos::wire::orderer::{BatchSize, smartbft};
 use protos::wire::protos::AnchorPeer;
-
-use crate::duration::{DurationError, GoDuration};
 
 pub use defaults::{BATCH_TIMEOUT, batch_size, bft_options, raft_options};
 pub use groups::{

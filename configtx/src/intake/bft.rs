@@ -5,13 +5,13 @@
 
 use std::collections::BTreeSet;
 
+use identity::Certificate;
 use protos::wire::common::Consenter;
 use protos::wire::orderer::smartbft::options::Rotation;
 
 use super::metadata::MetadataError;
 use crate::Bundle;
 use crate::bft::{self, BftOptionsError};
-use crate::identity::Certificate;
 use crate::keys::{BLOCK_VALIDATION, BLOCK_VALIDATION_PATH, ORDERER};
 use crate::validator::consenters::{Fault, address, new_shared_key};
 

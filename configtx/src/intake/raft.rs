@@ -3,13 +3,13 @@
 
 use std::time::SystemTime;
 
+use identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError};
 use protos::address::host_port;
 use protos::status::INVALID_CERTIFICATE;
 use protos::wire::etcdraft::Consenter;
 
 use super::metadata::MetadataError;
 use crate::consensus_metadata::{BFT, ConsensusMetadataError, ETCDRAFT, RaftMetadata};
-use crate::identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError};
 use crate::{Bundle, Severity};
 
 /// Path prefix of the orderer organisations' groups.

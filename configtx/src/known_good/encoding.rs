@@ -1,7 +1,10 @@
 //! Checks that values and policies have only declared protobuf fields, with their declared types.
 
 use bytes::Bytes;
+use identity::Certificate;
+use identity::principal::COMBINED_DEPTH_MAX;
 use prost::Name;
+use protos::decode::{decode, first_mistyped, first_unknown};
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::policy::PolicyType;
 use protos::wire::msp::SerializedIdentity;
@@ -10,9 +13,6 @@ use protos::wire::{common, etcdraft, orderer};
 
 use super::{Report, Rule};
 use crate::consensus_metadata::{BFT, ETCDRAFT};
-use crate::decode::{decode, first_mistyped, first_unknown};
-use crate::identity::Certificate;
-use crate::identity::principal::COMBINED_DEPTH_MAX;
 use crate::keys;
 
 pub(super) fn check_types<M: Name + Default>(message: &[u8]) -> Result<(), Rule> {

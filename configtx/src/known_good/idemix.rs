@@ -3,7 +3,10 @@
 use std::ops::RangeInclusive;
 
 use bytes::Bytes;
+use identity::idemix::{IdemixError, credential, other_curve, scheme::canonical};
+use identity::{MspLevel, pem};
 use prost::Message as _;
+use protos::decode::{decode, first_unknown};
 use protos::limits::{Field, contents, fields};
 use protos::wire::common::{MspRole, OrganizationUnit};
 use protos::wire::msp::{IdemixMspConfig, SerializedIdemixIdentity};
@@ -11,9 +14,6 @@ use protos::wire::msp::{IdemixMspConfig, SerializedIdemixIdentity};
 use super::encoding::check_types;
 use super::x509::check_key_info;
 use super::{Report, Rule};
-use crate::decode::{decode, first_unknown};
-use crate::identity::idemix::{IdemixError, credential, other_curve, scheme::canonical};
-use crate::identity::{MspLevel, pem};
 use crate::keys::MSP;
 
 /// The field number of `signer` in an `IdemixMSPConfig`.

@@ -23,12 +23,12 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use protos::wire::msp::SerializedIdentity;
-
-use crate::identity::principal::{PORTABLE_LEVELS_MAX, PORTABLE_MEMBERS_MAX};
-use crate::identity::{
+use identity::principal::{PORTABLE_LEVELS_MAX, PORTABLE_MEMBERS_MAX};
+use identity::{
     AnyIdentity, Certificate, CertificateError, Dialect, MspLevel, ReleaseFault, TlsAuthorities, msp,
 };
+use protos::wire::msp::SerializedIdentity;
+
 use crate::orderer_config::ConsensusState;
 use crate::tree::{Content, ROOT};
 use crate::validator::consenters;
@@ -132,7 +132,7 @@ pub enum Rule {
     #[error("it has the unknown protobuf field {0}; remove the field")]
     UnknownField(u32),
     #[error("Fabric v3.1.6 rejects it ({0}); replace it")]
-    Idemix(crate::identity::IdemixError),
+    Idemix(identity::IdemixError),
     #[error(
         "Fabric v3.1.5 rejects an Idemix organisation on a channel with the capability V3_0; remove the organisation, or use V2_0"
     )]

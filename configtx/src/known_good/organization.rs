@@ -4,14 +4,14 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use identity::msp::List;
+use identity::{Certificate, Dialect, HashFamily, KeyAlgorithm, Msp, MspLevel};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 
 use super::encoding::read;
 use super::x509::check_self_signed;
 use super::{Fault, Report, Rule, check_certificate, check_revocation_list};
 use crate::Bundle;
-use crate::identity::msp::List;
-use crate::identity::{Certificate, Dialect, HashFamily, KeyAlgorithm, Msp, MspLevel};
 use crate::keys::MSP;
 use crate::tree::{Content, Key, Kind};
 

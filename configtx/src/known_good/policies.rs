@@ -1,12 +1,12 @@
 //! Checks what policies require, and the names by which a config refers to policies.
 
 use bytes::Bytes;
+use protos::decode::decode;
 use protos::wire::common::policy::PolicyType;
 use protos::wire::common::{ImplicitMetaPolicy, Policy};
 use protos::wire::protos::AcLs;
 
 use super::{Fault, Report, Rule, require};
-use crate::decode::decode;
 use crate::tree::{Content, Element, Key, Kind, ROOT};
 use crate::{Bundle, keys};
 

@@ -1,16 +1,16 @@
 //! The accepted form of certificates and revocation lists: strict DER with the fields of RFC 5280.
 
+use identity::certificate::{Parts, has_only_text, right_aligned, text};
+use identity::ecdsa::Pair;
+use identity::go_reader::{self, BOOLEAN, EXTENSIONS, GENERALIZED_TIME, UTC_TIME, VERSION, each};
+use identity::revocation::{AUTHORITY_KEY_ID, LIST_EXTENSIONS, RevocationList};
+use identity::signature_algorithm::{Hash, SignatureAlgorithm};
+use identity::{Certificate, CertificateError, Dialect, KeyAlgorithm, pem};
 use protos::der::{BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};
 use x509_parser::asn1_rs::{Any, Tag};
 use x509_parser::extensions::{GeneralName, ParsedExtension, X509Extension};
 
 use super::{Rule, require};
-use crate::identity::certificate::{Parts, has_only_text, right_aligned, text};
-use crate::identity::ecdsa::Pair;
-use crate::identity::go_reader::{self, BOOLEAN, EXTENSIONS, GENERALIZED_TIME, UTC_TIME, VERSION, each};
-use crate::identity::revocation::{AUTHORITY_KEY_ID, LIST_EXTENSIONS, RevocationList};
-use crate::identity::signature_algorithm::{Hash, SignatureAlgorithm};
-use crate::identity::{Certificate, CertificateError, Dialect, KeyAlgorithm, pem};
 
 /// Bounds the recursion. The fields of RFC 5280 need about half as many levels.
 const DEPTH_MAX: usize = 16;
@@ -239,4 +239,61 @@ fn read_strict(reader: &mut Reader<'_>, depth: usize) -> Option<()> {
         _ => text(&Any::from_tag_and_data(Tag(tag.into()), content)).is_some(),
     };
     is_strict.then_some(())
+}
+
+#[cfg(test)]
+mod tests {
+    use identity::testing::{Issuer, Spec, p256, sequence};
+    use protos::der::encode;
+
+    use super::*;
+
+    fn with(last: u8, critical: bool, value: Vec<u8>) -> Spec {
+        Spec {
+            has_key_id: last != 14,
+            more: vec![(last, critical, value)],
+            ..Spec::ca("odd")
+        }
+    }
+
+    #[test]
+    fn forms_that_older_go_rejects_parse_but_are_not_known_good() {
+        let never = sequence(&encode(0x80, &[&[0]]));
+        // 2.25 followed by a 35-bit arc, as in UUID-based identifiers.
+        let long = sequence(&sequence(&[
+            OBJECT_IDENTIFIER,
+            6,
+            0x69,
+            0x90,
+            0x80,
+            0x80,
+            0x80,
+            0,
+        ]));
+        for (last, value, rule) in [
+            (36, never, Rule::CriticalPolicy),
+            (54, vec![INTEGER, 1, 0], Rule::CriticalPolicy),
+            (32, long, Rule::Der("certificatePolicies")),
+        ] {
+            let spec = with(last, true, value);
+            let root = Issuer::root(&spec, p256());
+            let parsed = Certificate::from_der(&root.der).unwrap();
+            assert_eq!(go_reader::read(parsed.raw_tbs()).map(drop), Ok(()));
+            assert_eq!(check_root(&root.pem()), Err(rule));
+        }
+    }
+
+    #[test]
+    fn unusual_names_are_refused_with_their_own_rule() {
+        let without_scheme = sequence(&encode(0x86, &[b"www.example.org"]));
+        let range = encode(0x87, &[&[192, 168, 1, 1, 255, 255, 255, 0]]);
+        let with_host_bits = sequence(&encode(0xa0, &[&sequence(&range)]));
+        for (last, value, rule) in [
+            (17, without_scheme, Rule::Uri),
+            (30, with_host_bits, Rule::NameConstraint),
+        ] {
+            let root = Issuer::root(&with(last, false, value), p256());
+            assert_eq!(check_root(&root.pem()), Err(rule));
+        }
+    }
 }

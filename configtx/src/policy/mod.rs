@@ -27,12 +27,12 @@ use std::sync::Arc;
 use protos::wire::common::Policy as WirePolicy;
 use protos::wire::common::policy::PolicyType;
 
-use crate::identity::{AnyIdentity, Identity, MspManager, Principal};
+use identity::{AnyIdentity, Identity, MspManager, Principal};
 
 use implicit::ImplicitMeta;
 pub use reading::Reading;
 use signature::SignaturePolicy;
-pub use state::{PolicyState, Requirement, SignerName};
+pub use state::{PolicyState, Requirement};
 pub use tree::{PolicyFault, PolicyTree, PolicyTreeError};
 pub(crate) use unsatisfied::RejectedSignature;
 

@@ -10,13 +10,13 @@
 use std::fmt;
 
 use bytes::Bytes;
+use identity::principal::{ReadIdentity, Size};
+use identity::{AnyIdentity, Principal};
 use prost::encoding::{WireType, decode_key, decode_varint};
+use protos::decode::decode;
 use protos::limits::{Field, contents, fields};
 
 use super::{PolicyFault, RULES_MAX, Reading};
-use crate::decode::decode;
-use crate::identity::principal::{ReadIdentity, Size};
-use crate::identity::{AnyIdentity, Principal};
 
 // Field numbers. `SignaturePolicyEnvelope`, `SignaturePolicy` and `NOutOf` each have a number and a nested rule.
 const NUMBER: u32 = 1;

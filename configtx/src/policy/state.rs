@@ -2,10 +2,11 @@
 
 use std::sync::Arc;
 
+use identity::{AnyIdentity, Identity, SignerName};
+
 use super::implicit::ImplicitMeta;
 use super::signature::SignaturePolicy;
 use super::{Policy, Rule, as_signers};
-use crate::identity::{AnyIdentity, Identity};
 
 /// The state of a policy for a set of signers.
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -35,42 +36,6 @@ pub enum Requirement {
         sub_groups: usize,
         parts: Vec<PolicyState>,
     },
-}
-
-/// A human-readable name of a signer.
-#[derive(Clone, Debug, PartialEq, Eq, PartialOrd, Ord)]
-pub struct SignerName {
-    /// The MSP of the signer.
-    pub msp_id: String,
-    /// Subject of the signer's certificate, or the start of its Idemix pseudonym.
-    pub subject: String,
-}
-
-impl Identity {
-    pub fn name(&self) -> SignerName {
-        SignerName {
-            msp_id: self.msp_id().to_owned(),
-            subject: self.certificate().subject().to_owned(),
-        }
-    }
-}
-
-impl AnyIdentity {
-    pub fn name(&self) -> SignerName {
-        match self {
-            Self::X509(identity) => identity.name(),
-            Self::Idemix(identity) => SignerName {
-                msp_id: identity.msp_id().to_owned(),
-                subject: identity.to_string(),
-            },
-        }
-    }
-}
-
-impl std::fmt::Display for SignerName {
-    fn fmt(&self, f: &mut std::fmt::Formatter<'_>) -> std::fmt::Result {
-        write!(f, "{} ({})", self.msp_id, self.subject)
-    }
 }
 
 impl PolicyState {
@@ -121,9 +86,8 @@ impl Policy {
 fn signatures(rule: &SignaturePolicy, identities: &[AnyIdentity]) -> Requirement {
     let principals = rule.principals();
     let is_referenced = |identity: &&AnyIdentity| principals.iter().any(|one| identity.satisfies(one));
-    let is_open = |principal: &&crate::identity::Principal| {
-        !identities.iter().any(|identity| identity.satisfies(principal))
-    };
+    let is_open =
+        |principal: &&identity::Principal| !identities.iter().any(|identity| identity.satisfies(principal));
     Requirement::Signatures {
         rule: rule.to_string(),
         signed: identities

@@ -3,12 +3,12 @@
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
+use identity::MspManager;
+use protos::decode::decode;
 use protos::wire::common::policy::PolicyType;
 use protos::wire::common::{ConfigGroup, ConfigPolicy, ImplicitMetaPolicy, Policy as WirePolicy};
 
 use super::{ImplicitMeta, Policy, PolicyError, Rule, SignaturePolicy, SignedData};
-use crate::decode::decode;
-use crate::identity::MspManager;
 
 /// Path of the root group.
 const ROOT: &str = "/Channel";

@@ -1,7 +1,8 @@
 //! Explains why signers do not satisfy a policy, by listing the identities that match none of its roles.
 
+use identity::{AnyIdentity, IdentityError, Principal};
+
 use super::{Policy, RULES_MAX, Rule};
-use crate::identity::{AnyIdentity, IdentityError, Principal};
 
 /// Maximum number of roles or organizational units in a message. A policy may name thousands.
 const LISTED_MAX: usize = 8;

@@ -12,10 +12,10 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use identity::{Identity, IdentityError};
 use protos::wire::common::Consenter;
 
 use crate::address::Address;
-use crate::identity::{Identity, IdentityError};
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::validator::consenters;
 use crate::{Bundle, bft};

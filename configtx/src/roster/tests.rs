@@ -1,10 +1,10 @@
+use identity::testing::{self, Issuer, Spec, p256};
 use proptest::prelude::*;
 use prost::Message as _;
 use protos::wire::common::{OrdererAddresses, Orderers};
 
 use super::endpoints::{ORG_ENDPOINTS_MAX, Offer};
 use super::*;
-use crate::identity::testing::{self, Issuer, Spec, p256};
 use crate::policy_rule::parse_policy;
 use crate::testing::{channel, edited, group};
 

@@ -10,14 +10,15 @@ mod tests;
 use std::cell::Cell;
 use std::collections::BTreeMap;
 
+use identity::cost::Estimator;
+use identity::msp::CAS_MAX;
+use identity::{IDEMIX_MSP, msp, msp_id};
 use prost::{Message, Name};
+use protos::decode::decode;
 use protos::wire::common::{Config, ConfigGroup, OrdererAddresses};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use protos::wire::orderer::BatchSize;
 
-use crate::decode::decode;
-use crate::identity::cost::Estimator;
-use crate::identity::{IDEMIX_MSP, msp, msp_id};
 use crate::keys::{BATCH_SIZE, ENDPOINTS, MSP, ORDERER};
 use crate::policy::{RULES_MAX, count_rules};
 use crate::update::FILLED_MOD_POLICY;
@@ -26,8 +27,6 @@ use crate::update::FILLED_MOD_POLICY;
 const BYTES_SHARES: usize = 8;
 /// The limit for channels with a small `AbsoluteMaxBytes`. A typical group has 6 KiB.
 const BYTES_FLOOR: usize = 64 << 10;
-/// Root and intermediate CAs, for identities and for TLS. A typical organisation has two to eight.
-pub(crate) const CAS_MAX: usize = 128;
 const ENDPOINTS_MAX: usize = 256;
 /// The estimated cost of reading a group, about 0.3 s of CPU time. A typical group costs 2, and 110 intermediate CAs
 /// with P-521 keys and a revocation list each cost about 2,800.

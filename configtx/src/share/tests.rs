@@ -1,12 +1,12 @@
 use bytes::Bytes;
+use identity::ecdsa::Curve;
+use identity::testing::{Issuer, Spec, ecdsa, ed25519, p256};
+use identity::work::measure;
 
 use super::*;
-use crate::identity::ecdsa::Curve;
-use crate::identity::testing::{Issuer, Spec, ecdsa, ed25519, p256};
 use crate::policy_rule::parse_policy;
 use crate::testing::{channel, edited, group, orderer_admin, signed};
 use crate::validator::{IntakeRefusal, ProposeError, authorised_config, propose_config_update};
-use crate::work::measure;
 use crate::{Bundle, compute_update};
 
 type Grow = fn(&mut ConfigGroup, usize);
@@ -18,7 +18,7 @@ fn pad(org: &mut ConfigGroup, count: usize) {
 fn edit_msp(org: &mut ConfigGroup, edit: impl FnOnce(&mut FabricMspConfig)) {
     let mut msp = settings(org);
     edit(&mut msp);
-    org.values.get_mut(MSP).unwrap().value = crate::identity::testing::config(&msp).encode_to_vec().into();
+    org.values.get_mut(MSP).unwrap().value = identity::testing::config(&msp).encode_to_vec().into();
 }
 
 fn add_cas(org: &mut ConfigGroup, count: usize) {

@@ -1,12 +1,12 @@
 //! Builds creation requests, as `configtxgen -outputCreateChannelTx` does.
 
 use protos::ChannelId;
+use protos::decode::decode;
 use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigUpdate, ConfigValue, Consortium};
 
 use super::CreationError;
 use super::template::{config, consortium_value, members, select_consortium};
 use crate::compute_update::compute_update;
-use crate::decode::decode;
 use crate::genesis::reset_versions;
 use crate::keys::{ADMINS, APPLICATION, CONSORTIUM};
 

@@ -2,11 +2,11 @@
 
 use prost::Message as _;
 use protos::ChannelId;
+use protos::decode::decode;
 use protos::envelope::Opened;
 use protos::wire::common::{Config, ConfigGroup, ConfigPolicy, ConfigUpdate, ConfigValue, Consortium};
 
 use super::{CreationError, signed_update};
-use crate::decode::decode;
 use crate::genesis::reset_versions;
 use crate::keys::{ADMINS, APPLICATION, CHANNEL_CREATION_POLICY, CONSORTIUM, CONSORTIUMS};
 use crate::{Bundle, limits};

@@ -1,3 +1,4 @@
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::wire::common::{ConfigGroup, ConfigUpdate, ConfigValue, implicit_meta_policy::Rule};
 use protos::wire::etcdraft::ConfigMetadata;
@@ -5,7 +6,6 @@ use protos::wire::msp::{FabricMspConfig, MspConfig};
 use protos::wire::orderer::ConsensusType;
 
 use super::*;
-use crate::identity::SigningIdentity;
 use crate::testing::{channel, envelope, orderer_admin, org1_admin, org2_admin, root, signed};
 
 /// Returns the root group of a channel, and that of a system channel whose consortium needs all administrators.

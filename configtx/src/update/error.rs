@@ -2,9 +2,9 @@
 
 use std::fmt;
 
+use identity::SignerName;
 use protos::ChannelId;
 
-use crate::policy::SignerName;
 use crate::tree::{IllegalKey, Key, KeyError, MissingMember};
 
 /// Maximum number of unmet policies, and of invalid signatures, named in a message.

@@ -17,6 +17,7 @@ use std::fmt::Display;
 use std::sync::Arc;
 
 use bytes::Bytes;
+use identity::SignerName;
 use prost::Message;
 use protos::ConfigSeq;
 use protos::limits::{check_elements, contents};
@@ -24,13 +25,13 @@ use protos::wire::common::{
     Config, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, SignatureHeader,
 };
 
-use crate::decode::{decode, decode_part, first_mistyped};
-use crate::identity::{AnyIdentity, IdentityError, MspManager};
 use crate::limits::SIGNATURES;
-use crate::policy::{Policy, PolicyTree, Reading, SignerName};
+use crate::policy::{Policy, PolicyTree, Reading};
 use crate::tree::{Element, Key, Kind, MissingMember, Tree, check_key};
 use crate::unknown_field::{self, UnknownField};
 use crate::{Bundle, outline};
+use identity::{AnyIdentity, IdentityError, MspManager};
+use protos::decode::{decode, decode_part, first_mistyped};
 
 use error::SHOWN_MAX;
 pub use error::{Denied, Set, UnmetPolicy, UpdateError};

@@ -14,6 +14,8 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
+use identity::IdentityError;
+use protos::decode::{decode, first_mistyped};
 use protos::envelope::OpenError;
 use protos::wire::common::{Block, ChannelHeader, Config, Envelope, HeaderType, Payload};
 use protos::{ChannelId, ConfigSeq};
@@ -21,8 +23,6 @@ use protos::{ChannelId, ConfigSeq};
 use crate::Bundle;
 use crate::bundle::{BundleError, UnsupportedCapabilities};
 use crate::config_block::{ConfigBlock, ConfigBlockError};
-use crate::decode::{decode, first_mistyped};
-use crate::identity::IdentityError;
 use crate::keys::BLOCK_VALIDATION_PATH;
 use crate::known_good::{self, Fault};
 use crate::share::{self, ShareExceeded};

@@ -1,3 +1,4 @@
+use identity::testing::{Issuer, Spec, p256};
 use prost::Message;
 use protos::wire::common::policy::PolicyType;
 use protos::wire::common::{ConfigGroup, ConfigPolicy, ConfigUpdate, ImplicitMetaPolicy, Policy};
@@ -5,7 +6,6 @@ use protos::wire::msp::{FabricMspConfig, MspConfig};
 use protos::wire::orderer::BatchSize;
 
 use super::*;
-use crate::identity::testing::{Issuer, Spec, p256};
 use crate::testing::{
     channel, config_block, orderer_admin, root, signed, untouched, with_value, written_orderer,
 };

@@ -2,7 +2,7 @@
 
 use aws_lc_rs::digest::{self, Algorithm, Digest, SHA256};
 use aws_lc_rs::signature::{self as aws, EcdsaKeyPair, Ed25519KeyPair, KeyPair as _, PqdsaKeyPair};
-use configtx::identity::Signer;
+use identity::Signer;
 use protos::der::{Reader, encode_unsigned};
 use x509_parser::num_bigint::BigUint;
 

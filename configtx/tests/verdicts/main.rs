@@ -23,8 +23,9 @@ use configtx::intake::verdict;
 use configtx::keys::CHANNEL_WRITERS_PATH;
 use configtx::policy::SignedData;
 use configtx::update::{Signatures, Update};
-use configtx::{Bundle, decode, known_good, validator};
+use configtx::{Bundle, known_good, validator};
 use prost::Message as _;
+use protos::decode;
 use protos::envelope::Opened;
 
 use channel::{CA, Case, NODE, config_block};

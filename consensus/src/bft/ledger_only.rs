@@ -3,7 +3,7 @@
 //! If *all* members are stopped and have the same blocks, they may start new logs together and vote immediately.
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, HashFamily};
+use identity::{Certificate, HashFamily};
 use prost::Message as _;
 use protos::wire::common::Block;
 use protos::wire::smartbftprotos::ViewMetadata;

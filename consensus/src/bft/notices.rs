@@ -2,7 +2,7 @@
 //! `docs/spec/bft.md` §7.
 
 use bytes::Bytes;
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 use protos::{ChannelId, ConsenterId};
 use tokio::time::Instant;
 

@@ -4,7 +4,7 @@ use std::time::Duration;
 
 use configtx::Bundle;
 use configtx::bft::{self, BftOptionsError};
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 use protos::{BlockNumber, ConfigSeq, ConsenterId};
 
 use crate::bft::core::TICK;

@@ -3,8 +3,8 @@
 
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
 use prost::Message as _;
+use protos::duration::GoDuration;
 use protos::wire::etcdraft::BlockMetadata;
 use protos::{BlockNumber, ChannelId, ConsenterId};
 

@@ -1,8 +1,8 @@
 //! The file system interface of the ledger.
 //!
 //! The traits [`Directory`] and [`File`] abstract the operating system, so that the same code runs on [`RealDisk`] and
-//! on [`SimDisk`], which simulates lost writes, torn writes and a full disk. The tests in [`suite`](crate::suite)
-//! specify the required behaviour.
+//! on `SimDisk`, which simulates lost writes, torn writes and a full disk. The tests in `suite` specify the required
+//! behaviour. The feature `testing` enables both.
 //!
 //! Durability guarantees:
 //!
@@ -14,6 +14,7 @@
 //! | [`Directory::sync_dir`] | the names in that folder |
 
 mod real;
+#[cfg(feature = "testing")]
 mod sim;
 
 use std::fmt;
@@ -22,6 +23,7 @@ use std::path::PathBuf;
 use std::sync::Arc;
 
 pub use real::RealDisk;
+#[cfg(feature = "testing")]
 pub use sim::{Fault, SimDisk};
 
 /// The type of a directory entry.

@@ -60,7 +60,7 @@ impl DialBackoff {
 /// Backoff before reopening a stream that the peer closed. Without it, a removed node would keep the others busy
 /// rejecting its streams.
 #[derive(Clone, Copy, Debug)]
-pub(super) struct StreamBackoff(sdk::Backoff);
+pub(super) struct StreamBackoff(backoff::Backoff);
 
 /// A member refuses streams until it has joined the channel, and then expects a heartbeat within a few seconds. A Fabric
 /// member that misses it complains alone, and its next sync can deadlock it.
@@ -72,7 +72,7 @@ impl StreamBackoff {
     pub(super) const SHORTEST: Duration = Duration::from_millis(100);
 
     pub(super) fn new() -> Self {
-        Self(sdk::Backoff::new(Self::SHORTEST, STREAM_DELAY_MAX))
+        Self(backoff::Backoff::new(Self::SHORTEST, STREAM_DELAY_MAX))
     }
 
     /// Returns the delay after a stream that was open for `lived`.
@@ -126,7 +126,7 @@ mod tests {
     fn refused_stream_reopens_within_half_a_heartbeat_timeout() {
         let timeout = configtx::genesis::bft_options().leader_heartbeat_timeout;
         let timeout = timeout
-            .parse::<configtx::duration::GoDuration>()
+            .parse::<protos::duration::GoDuration>()
             .unwrap()
             .to_std()
             .unwrap();

@@ -4,13 +4,13 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
+use ordain_tls::{Authorities, ServerInspector, ShiftedClock};
 use parking_lot::Mutex;
 use rustls::client::Resumption;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::sign::{CertifiedKey, SingleCertAndKey};
 use rustls::{CertificateError, ClientConfig, Error};
-use sdk::tls::{Authorities, ServerInspector, ShiftedClock};
 
 use super::tls_key::{TlsKey, describe};
 
@@ -69,7 +69,7 @@ impl ClientTls {
         });
         let cas = cas.inspected_by(Arc::clone(&presented) as _);
         let clock = Arc::new(ShiftedClock(self.time_shift));
-        let mut config = ClientConfig::builder_with_details(sdk::tls::provider(), clock)
+        let mut config = ClientConfig::builder_with_details(ordain_tls::provider(), clock)
             .with_safe_default_protocol_versions()?
             .dangerous()
             .with_custom_certificate_verifier(Arc::new(cas))

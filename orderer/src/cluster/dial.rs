@@ -6,10 +6,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use h2::client::{Builder, Connection, SendRequest};
+use ordain_tls::{TlsConnection, TlsSession, server_name};
 use rustls::pki_types::CertificateDer;
-use sdk::HostPort;
+use sdk::connection::HostPort;
 use sdk::connection::dial as host;
-use sdk::tls::{TlsConnection, TlsSession, server_name};
 use socket2::{SockRef, TcpKeepalive};
 use tokio::net::TcpStream;
 

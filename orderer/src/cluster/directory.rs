@@ -5,7 +5,7 @@ use std::fmt;
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
-use configtx::identity::PublicKey;
+use identity::PublicKey;
 use parking_lot::{Mutex, RwLock};
 use protos::{ChannelId, ConsenterId};
 

@@ -69,16 +69,16 @@ use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::transport::MessageKind;
 use consensus::{Member, Transport};
+use identity::SigningIdentity;
 use input::advice::NEXT;
 use logging::limiter::LogLimiter;
+use ordain_tls::authorities::OrganisationCas;
+use ordain_tls::expiry::{ExpiringCertificate, Role};
+use ordain_tls::holds_for;
 use parking_lot::Mutex;
 use protos::{ChannelId, ConsenterId};
-use sdk::tls::authorities::OrganisationCas;
-use sdk::tls::expiry::{ExpiringCertificate, Role};
-use sdk::tls::holds_for;
 use tokio::sync::watch;
 
 use crate::config::General;

@@ -6,14 +6,14 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::{HashFamily, SigningIdentity};
+use identity::{HashFamily, SigningIdentity};
+use ordain_tls::TlsSession;
 use prost::Message as _;
 use protos::der::{OCTET_STRING, SEQUENCE, encode, encode_text, encode_unsigned};
 use protos::hash::Sha256;
 use protos::wire::orderer::cluster_node_service_step_request::Payload;
 use protos::wire::orderer::{ClusterNodeServiceStepRequest, NodeAuthRequest};
 use protos::{ChannelId, ConsenterId};
-use sdk::tls::TlsSession;
 
 use super::directory::{AuthError, CallerKey, Directory};
 use crate::codec;

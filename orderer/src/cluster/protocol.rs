@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, CertificateError};
 use consensus::transport::Peer;
+use identity::{Certificate, CertificateError};
+use ordain_tls::TlsSession;
 use protos::{ChannelId, ConsenterId};
-use sdk::tls::TlsSession;
 
 use super::client_tls::ServerCheck;
 use super::directory::CallerKey;

@@ -9,7 +9,7 @@ use consensus::transport::MessageKind;
 use h2::client::{ResponseFuture, SendRequest};
 use h2::{Reason, SendStream};
 use http::{HeaderMap, Method, Request, Uri, Version};
-use sdk::tls::TlsSession;
+use ordain_tls::TlsSession;
 use tokio::sync::watch;
 use tokio::time::Instant;
 use tonic::Status;

@@ -10,7 +10,7 @@ use super::keys::NOT_IN_FABRIC;
 use super::{Config, ConfigError, Environment};
 
 // These variables have no keys, because Fabric refuses an `orderer.yaml` with an unknown key.
-pub(crate) const CONVERSION_VARIABLE: &str = "ORDERER_FILELEDGER_FABRICDATA";
+pub(crate) const TAKEOVER_VARIABLE: &str = "ORDERER_FILELEDGER_FABRICDATA";
 pub(crate) const VERSION_VARIABLE: &str = "ORDERER_FILELEDGER_FABRICVERSION";
 
 /// Holds Ordain's files below each of Fabric's directories. No channel can have this name.
@@ -34,8 +34,8 @@ pub struct FabricVolume {
     pub(crate) location: PathBuf,
     pub(crate) wal_dir: PathBuf,
     pub(crate) snap_dir: PathBuf,
-    /// The conversion to perform at startup.
-    pub(crate) conversion: Option<Conversion>,
+    /// The takeover or hand-back to perform at startup.
+    pub(crate) direction: Option<Direction>,
     /// The version that will run after a hand-back.
     pub(crate) version: Option<FabricVersion>,
     /// Whether Ordain had created the volume, and its files were directly in these directories, when the settings were
@@ -65,13 +65,16 @@ pub(crate) fn is_shared(location: &Path) -> bool {
     names.iter().any(|name| location.join(name).exists())
 }
 
+/// The direction in which a volume changes its owner.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-pub(crate) enum Conversion {
+pub(crate) enum Direction {
+    /// From Fabric to Ordain.
     TakeOver,
+    /// From Ordain to Fabric.
     HandBack,
 }
 
-impl FromStr for Conversion {
+impl FromStr for Direction {
     type Err = &'static str;
 
     fn from_str(text: &str) -> Result<Self, Self::Err> {
@@ -156,17 +159,17 @@ pub(super) fn select_layout(
         location: location.clone(),
         wal_dir: folder("Consensus.WALDir"),
         snap_dir: folder("Consensus.SnapDir"),
-        conversion: variable(environment, CONVERSION_VARIABLE)?,
+        direction: variable(environment, TAKEOVER_VARIABLE)?,
         version: variable(environment, VERSION_VARIABLE)?,
         is_native: !is_shared && has_own_data(location, &config.consensus.wal_dir),
         native_logs: [&config.consensus.wal_dir, &config.consensus.snap_dir].map(PathBuf::clone),
     };
-    match volume.conversion {
+    match volume.direction {
         None if !is_shared => return Ok(()),
-        Some(Conversion::TakeOver) if volume.is_native && volume.log_marker().exists() => {
+        Some(Direction::TakeOver) if volume.is_native && volume.log_marker().exists() => {
             return Err(ConfigError::MixedLayout(volume.wal_dir));
         }
-        Some(Conversion::TakeOver) if volume.is_native => return Ok(()),
+        Some(Direction::TakeOver) if volume.is_native => return Ok(()),
         _ if volume.is_native => {}
         _ => volume.share(config),
     }

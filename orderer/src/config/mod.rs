@@ -73,7 +73,7 @@ pub enum ConfigError {
         "{} has the log of a volume that Ordain has taken over, but FileLedger.Location has no such volume. If you have \
          imported a backup there, empty that directory, and import it again with the node's settings and {}=take-over",
         .0.display(),
-        fabric_volume::CONVERSION_VARIABLE
+        fabric_volume::TAKEOVER_VARIABLE
     )]
     MixedLayout(PathBuf),
 }
@@ -194,7 +194,7 @@ pub struct Bccsp {
     /// Folder containing the private keys. If `None`, `<LocalMSPDir>/keystore` is used.
     pub key_store: Option<PathBuf>,
     /// The token that stores the key when `Default` is `PKCS11`. No key file is used in that case.
-    pub pkcs11: Option<sdk::pkcs11::Pkcs11Config>,
+    pub pkcs11: Option<hsm::Pkcs11Config>,
 }
 
 /// Settings for the request timestamp and certificate expiry checks.
@@ -308,7 +308,7 @@ impl Config {
         environment: &Environment,
     ) -> Result<(Self, Values), ConfigError> {
         let mut key_variables = environment.clone();
-        key_variables.remove(fabric_volume::CONVERSION_VARIABLE);
+        key_variables.remove(fabric_volume::TAKEOVER_VARIABLE);
         key_variables.remove(fabric_volume::VERSION_VARIABLE);
         let values = keys::TABLE.read(file, text, &key_variables)?;
         let invalid = |problems| SettingsError::invalid(file, problems);

@@ -48,7 +48,7 @@ impl FromStr for Window {
             "gb" => times(1 << 30).map(Self::Bytes),
             "tb" => times(1 << 40).map(Self::Bytes),
             "blocks" => Ok(Self::Blocks(number)),
-            _ => client::retention::parse_age(text).map(Self::Time).ok_or(expected),
+            _ => settings::parse_age(text).map(Self::Time).ok_or(expected),
         }
     }
 }

@@ -3,12 +3,12 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::block_source::NoSource;
 use consensus::transport::NoopTransport;
 use consensus::{BlockSource, Member, Transport};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use identity::SigningIdentity;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::catchup::holder::BlockRange;

@@ -6,11 +6,11 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use atomic_file::{AtomicFile, sync_parent};
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
-use sdk::atomic_file::{AtomicFile, sync_parent};
 
 use super::error::JoinError;
 

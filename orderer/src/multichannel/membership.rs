@@ -11,8 +11,8 @@ use consensus::{ConsenterMetadata, Member, Requirements, Transport};
 use input::advice::NEXT;
 use ledger::BlockReader;
 use parking_lot::Mutex;
+use protos::status::IDENTITY_REFUSED;
 use protos::{BlockNumber, ConsenterId, block};
-use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::cluster_services::NoClusterIdentity;

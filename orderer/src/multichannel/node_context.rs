@@ -6,8 +6,8 @@ use std::time::Duration;
 
 use blockcutter::LimitsError;
 use configtx::Bundle;
-use configtx::identity::{BatchVerifier, Msp, SigningIdentity};
 use consensus::ConsenterTable;
+use identity::{BatchVerifier, Msp, SigningIdentity};
 use tokio::sync::watch;
 
 use super::cluster_services::{ClusterServices, Standalone};

@@ -9,12 +9,12 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::encode::encode_config_envelope;
-use configtx::identity::SigningIdentity;
 use configtx::intake::{self, Refusal};
 use configtx::update::Signatures;
 use configtx::validator::{Proposal, ProposeError, authorised_config, check_envelope};
 use configtx::{Bundle, maintenance, outline};
 use consensus::{ConfigChange, ConsenterTable, Members, MetadataValidator, SubmissionKind};
+use identity::SigningIdentity;
 use prost::Message;
 use protos::Envelope;
 use protos::envelope::Opened;

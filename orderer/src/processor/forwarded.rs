@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use configtx::identity::BatchVerifier;
 use configtx::{limits, validator};
 use consensus::{Submission, SubmissionKind};
+use identity::BatchVerifier;
 use prost::Message;
 use protos::Envelope;
 

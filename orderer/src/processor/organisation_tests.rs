@@ -1,9 +1,9 @@
 //! Configs that one organisation can bring about alone.
 
 use configtx::block_verify::verify_signatures;
-use configtx::identity::BatchVerifier;
 use configtx::policy::SignedData;
 use configtx::{Bundle, bft};
+use identity::BatchVerifier;
 use proptest::prelude::*;
 use prost::Message as _;
 use protos::block;

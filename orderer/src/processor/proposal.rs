@@ -10,10 +10,10 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlockError;
-use configtx::identity::{AnyIdentity, BatchVerifier};
 use configtx::outline;
 use configtx::policy::SignedData;
 use configtx::validator::{self, CommitError};
+use identity::{AnyIdentity, BatchVerifier};
 use logging::Excerpt;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, BlockData};
@@ -85,7 +85,7 @@ impl Rules {
         self.check_signed(&opened, SystemTime::UNIX_EPOCH)?;
         // The writer skips a mistyped field, but all members must reach the same verdict on a proposal, so it stays invalid.
         #[allow(clippy::disallowed_types, reason = "names the schema, and decodes nothing")]
-        let mistyped = configtx::decode::first_mistyped::<protos::wire::common::ConfigEnvelope>(&opened.data);
+        let mistyped = protos::decode::first_mistyped::<protos::wire::common::ConfigEnvelope>(&opened.data);
         if mistyped.is_some() {
             return Err(ProcessError::Unwritable(Arc::new(
                 validator::IntakeRefusal::Mistyped,

@@ -6,9 +6,9 @@ use std::time::{Duration, SystemTime};
 
 use blockcutter::{BatchLimits, LimitsError};
 use configtx::Bundle;
-use configtx::identity::{AnyIdentity, BatchVerifier, HashFamily, SignatureCheck};
 use configtx::update::Update;
 use consensus::{BatchConfig, Requirements, SubmissionKind};
+use identity::{AnyIdentity, BatchVerifier, HashFamily, SignatureCheck};
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::msp::SerializedIdentity;
@@ -232,7 +232,7 @@ impl Rules {
         if self.checks_expiry {
             let expires_at = match &known {
                 Some(signer) => signer.expires_at(),
-                None => configtx::identity::expires_at(creator),
+                None => identity::expires_at(creator),
             };
             if expiry::expired_for(expires_at, now).is_some() {
                 // A pending copy survives an expiry but no revocation, so only a denial lets a client rule it out.

@@ -1,7 +1,7 @@
 use configtx::Bundle;
-use configtx::identity::BatchVerifier;
 use consensus::solo::SoloConsenter;
 use consensus::{ConsenterMetadata, ConsenterType, Member, Members, Membership, Requirements};
+use identity::BatchVerifier;
 use prost::Message as _;
 use protos::wire::common::{Block, HeaderType, Status};
 use serde_json::Value;

@@ -8,8 +8,8 @@ use consensus::meter::ChainLoad;
 use consensus::wal::EngineLog;
 use consensus::{ClusterStatus, Members};
 use logging::entries::LevelCounts;
-use sdk::participation::{Relation, Status};
-use sdk::tls::expiry::{absent_roles, days_by_role};
+use node_api::participation::{Relation, Status};
+use ordain_tls::expiry::{absent_roles, days_by_role};
 
 use super::expiry::LoadedCertificates;
 use super::key_rotation::{KeyRotation, new_key_files};

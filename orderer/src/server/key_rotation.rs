@@ -4,12 +4,12 @@
 use std::path::PathBuf;
 use std::sync::{Arc, Weak};
 
-use configtx::identity::Certificate;
 use configtx::validator::consenters::has_same_key;
 use consensus::Member;
+use identity::Certificate;
+use node_api::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
 use rustls::pki_types::CertificateDer;
 use rustls::sign::CertifiedKey;
-use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
 
 use super::{LOGGER, local_msp};
 use crate::api::admin::keys::{KeyError, NodeKeys};

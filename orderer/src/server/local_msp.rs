@@ -10,9 +10,9 @@ use std::io;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
+use hsm::Pkcs11Error;
 use http_server::key_file;
-use sdk::pkcs11::{self, Pkcs11Error};
+use identity::{Certificate, SigningIdentity, SigningIdentityError};
 
 use crate::config::General;
 
@@ -69,7 +69,7 @@ pub fn load_observed(
         return load_from_files(general);
     };
     let certificate = own_certificate(general)?;
-    Ok(pkcs11::signing_identity(
+    Ok(hsm::signing_identity(
         token,
         &general.local_msp_id,
         certificate,

@@ -67,7 +67,7 @@ use ledger::LedgerFactory;
 use supervisor::TaskFailure;
 
 use crate::LOGGER;
-use crate::config::fabric_volume::Conversion;
+use crate::config::fabric_volume::Direction;
 use crate::config::{Config, MetricsProvider};
 use crate::metrics::Metrics;
 use crate::multichannel::NodeContext;
@@ -120,11 +120,11 @@ pub enum RunError {
     Foreign(#[from] ForeignError),
     /// A takeover or a hand-back was refused, or has failed.
     #[error("{0:#}")]
-    Conversion(Failure),
+    Takeover(Failure),
     #[error(
-        "the volume's conversion was interrupted; start the node again with the same settings to complete it"
+        "the takeover or hand-back was interrupted; start the node again with the same settings to complete it"
     )]
-    ConversionInterrupted,
+    TakeoverInterrupted,
     #[error("invalid TLS configuration for the {listener} listener: {source}")]
     Tls {
         listener: &'static str,
@@ -158,12 +158,12 @@ impl RunError {
 }
 
 /// Performs the takeover or the hand-back that the settings request.
-type Convert = fn(&Config) -> Result<(), Failure>;
+type Takeover = fn(&Config) -> Result<(), Failure>;
 
 /// Runs the node until a signal stops it or a background task fails. The operations listener can reconfigure `loggers`.
-pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, convert: Convert) -> Result<(), RunError> {
+pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, takeover: Takeover) -> Result<(), RunError> {
     file_modes::restrict_to_owner();
-    sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
+    hsm::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let files_max = open_files::raise_bound();
     tracing::debug!(target: LOGGER, "the open file limit is {files_max:?}");
     let runtime = tokio::runtime::Builder::new_multi_thread()
@@ -180,7 +180,7 @@ pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, convert: Convert) 
             let metrics = Arc::clone(&metrics);
             operations.expose(Arc::new(move || metrics.render()));
         }
-        if convert_volume(config, convert, &mut signals).await? == Some(Conversion::HandBack) {
+        if run_takeover(config, takeover, &mut signals).await? == Some(Direction::HandBack) {
             // An exit would only make the service manager start this process again.
             http_server::operations::systemd::notify_ready();
             signals.ended().await;
@@ -215,22 +215,22 @@ pub(crate) fn run(config: &Config, loggers: Arc<dyn Loggers>, convert: Convert) 
     failure.map_or(Ok(()), |failure| Err(RunError::Task(failure)))
 }
 
-/// Runs the requested conversion on another thread, so that `/healthz` responds, and returns it. A signal abandons the
+/// Runs the requested takeover or hand-back on another thread, so that `/healthz` responds, and returns it. A signal abandons the
 /// thread, which is as safe as a crash.
-async fn convert_volume(
+async fn run_takeover(
     config: &Config,
-    convert: Convert,
+    takeover: Takeover,
     signals: &mut Signals,
-) -> Result<Option<Conversion>, RunError> {
-    let Some(conversion) = config.fabric.as_ref().map(|fabric| fabric.conversion) else {
+) -> Result<Option<Direction>, RunError> {
+    let Some(direction) = config.fabric.as_ref().map(|fabric| fabric.direction) else {
         return Ok(None);
     };
     let config = config.clone();
     tokio::select! {
-        converted = supervisor::run_blocking(move || convert(&config)) => converted.map_err(RunError::Conversion)?,
-        () = signals.ended() => return Err(RunError::ConversionInterrupted),
+        result = supervisor::run_blocking(move || takeover(&config)) => result.map_err(RunError::Takeover)?,
+        () = signals.ended() => return Err(RunError::TakeoverInterrupted),
     }
-    Ok(conversion)
+    Ok(direction)
 }
 
 /// Waits for an unreachable HSM, and for the end of a shortage. Returns `None` if a signal interrupts the wait.

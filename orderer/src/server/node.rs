@@ -2,8 +2,8 @@
 
 use std::sync::{Arc, OnceLock};
 
-use configtx::identity::SigningIdentity;
 use consensus::ConsenterTable;
+use identity::SigningIdentity;
 use ledger::LedgerOptions;
 use supervisor::Task;
 use tokio::sync::watch;
@@ -273,7 +273,7 @@ async fn set_health(health: &HealthReporter, status: ServingStatus, with_cluster
         "",
         "orderer.AtomicBroadcast",
         "grpc.health.v1.Health",
-        sdk::proof::statement::SERVICE,
+        node_api::statement::SERVICE,
     ];
     for service in services
         .into_iter()

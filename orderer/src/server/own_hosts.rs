@@ -5,12 +5,12 @@ use std::path::PathBuf;
 use std::time::SystemTime;
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::has_same_key;
+use identity::Certificate;
 use input::advice::NEXT;
+use ordain_tls::expiry::Role;
+use ordain_tls::holds_for;
 use rustls::pki_types::CertificateDer;
-use sdk::tls::expiry::Role;
-use sdk::tls::holds_for;
 
 use crate::multichannel::manager::Manager;
 use crate::tls::{OwnPair, OwnPairs, files};

@@ -11,9 +11,9 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use atomic_file::{AtomicFile, sync_parent};
 use input::advice::NEXT;
 use ledger::disk::RealDisk;
-use sdk::atomic_file::{AtomicFile, sync_parent};
 
 use crate::config::fabric_volume::{
     FENCE, FabricVersion, FabricVolume, MOVE_MARKER, OWN_FOLDER, OWNED_BLOCKS, is_shared,

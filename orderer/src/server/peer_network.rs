@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::{BlockSource, Member, Transport};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use identity::SigningIdentity;
 use protos::{ChannelId, ConsenterId};
 
 use crate::cluster::Cluster;

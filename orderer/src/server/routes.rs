@@ -89,7 +89,7 @@ impl Routes {
         let reply = match path {
             BROADCAST => self.broadcast.call(request, peer).await,
             DELIVER => call_deliver(&self.deliver, request, peer),
-            sdk::proof::statement::PATH => {
+            node_api::statement::PATH => {
                 let client = Client::new(peer.remote_addr, peer.certificate());
                 self.deliver
                     .call_method(deliver::Method::SignStatement, request, client)

@@ -84,7 +84,7 @@ async fn post(endpoint: &Uri, body: String) -> Result<(), Box<dyn Error + Send +
         .no_proxy()
         .redirect(Policy::none())
         .timeout(REQUEST_TIMEOUT)
-        .tls_backend_preconfigured(sdk::tls::trusting_nobody()?)
+        .tls_backend_preconfigured(ordain_tls::trusting_nobody()?)
         .build()?;
     let request = client
         .post(endpoint.to_string())

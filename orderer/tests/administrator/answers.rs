@@ -5,8 +5,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::Member;
+use identity::SigningIdentity;
 use orderer::api::deliver::access::Access;
 use orderer::api::deliver::request::SeekRequest;
 use orderer::cluster::catchup::endpoints;

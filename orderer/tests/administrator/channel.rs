@@ -5,7 +5,6 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::block_verify::verify_signatures;
-use configtx::identity::SigningIdentity;
 use configtx::update::Update;
 use configtx::{Bundle, validator};
 use consensus::bft::opening::{current_config, tip};
@@ -14,6 +13,7 @@ use consensus::bft::signature::{check_block_signature, sign_block};
 use consensus::{
     ConsenterMetadata, ConsenterSupport, Keys, MemberIdentity, Members, Revalidate, RevalidateError,
 };
+use identity::SigningIdentity;
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
 use ledger::{LedgerFactory, LedgerOptions};

@@ -6,7 +6,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use client::crypto::{self, KeyType, OrgKind, OrgSpec};
 use client::genesis::{BatchSpec, BftConsenterSpec, ConsensusSpec, ConsenterSpec, GenesisOrg, GenesisSpec};
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use protos::ChannelId;
 use protos::wire::common::Block;
 use sdk::msp_folder::signing_identity;

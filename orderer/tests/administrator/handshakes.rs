@@ -5,14 +5,14 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use http_server::tls::Acceptor;
+use identity::Certificate;
+use ordain_tls::authorities::OrganisationCas;
+use ordain_tls::{Authorities, ClientTls};
 use orderer::cluster::catchup::endpoints::sources;
 use rustls::pki_types::pem::PemObject as _;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer, ServerName, UnixTime};
 use rustls::sign::CertifiedKey;
-use sdk::tls::authorities::OrganisationCas;
-use sdk::tls::{Authorities, ClientTls};
 use settings::ServerTls;
 use tokio::net::{TcpListener, TcpStream};
 use tokio_rustls::TlsConnector;
@@ -21,7 +21,7 @@ use crate::consortium::Consortium;
 use crate::generator::Organisation;
 
 pub(crate) async fn check(consortium: &Consortium, config: &Bundle) {
-    let cas = OrganisationCas::from_channels([config]);
+    let cas = OrganisationCas::from_channels([config.named_msps()]);
     handshake(consortium.victim(), &consortium.correct[0], &cas).await;
     handshake(&consortium.correct[2], consortium.victim(), &cas).await;
     check_attribution(consortium, config, &cas);
@@ -50,7 +50,7 @@ async fn handshake(client: &Organisation, server: &Organisation, cas: &Organisat
     let acceptor = Acceptor::for_grpc(Some(&settings), Duration::from_hours(1)).unwrap();
     acceptor.set_channel_roots(cas.clone());
     let key = PrivateKeyDer::from_pem_file(client_files.join("server.key")).unwrap();
-    let shown = CertifiedKey::from_der(vec![node_certificate(client)], key, &sdk::tls::provider()).unwrap();
+    let shown = CertifiedKey::from_der(vec![node_certificate(client)], key, &ordain_tls::provider()).unwrap();
     let tls = ClientTls::showing(Arc::new(shown), cas.authorities()).unwrap();
     let connector = TlsConnector::from(Arc::new(tls.config_for("h2")));
 

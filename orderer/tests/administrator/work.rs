@@ -5,10 +5,10 @@ use std::convert::Infallible;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::Msp;
 use configtx::update::Signatures;
-use configtx::work::measure;
 use configtx::{Bundle, intake};
+use identity::Msp;
+use identity::work::measure;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::Block;

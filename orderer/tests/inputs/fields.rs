@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use prost::encoding::{WireType, encode_key, encode_varint};
 use protos::envelope::Opened;
 use protos::limits::{Field, fields};

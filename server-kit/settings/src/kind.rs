@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 
 use crate::file::{self, Raw, Setting};
 use crate::table::Kind;

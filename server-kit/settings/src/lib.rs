@@ -14,6 +14,7 @@
 //! | [`values`] | [`Values`]: the values of all keys |
 //! | [`suggest`] | suggestions for unknown keys |
 //! | [`kind`] | parses Go durations, sizes and lists |
+//! | `age` | [`parse_age`]: ages in days, hours or seconds |
 //! | [`assembly`] | [`Assembly`]: converts values to the program's own types, and collects problems |
 //! | [`listener`] | settings of listeners: address, TLS, keepalive, limits |
 //! | `error` | problems and their sources |
@@ -26,6 +27,7 @@
 //!
 //! Out of scope: the application's keys, and the location of its file.
 
+mod age;
 pub mod assembly;
 mod error;
 mod file;
@@ -39,6 +41,7 @@ pub mod values;
 use std::collections::BTreeMap;
 use std::fmt;
 
+pub use age::parse_age;
 pub use assembly::Assembly;
 pub use error::{Origin, Problem, SettingsError};
 pub use listener::{CertificatePair, Keepalive, Limits, Listen, ServerTls};

@@ -2,7 +2,7 @@
 
 use std::io;
 
-use configtx::identity::TlsCertificateError;
+use identity::TlsCertificateError;
 use rustls::pki_types::UnixTime;
 use rustls::{AlertDescription as Alert, CertificateError, Error, InconsistentKeys, Side};
 use x509_parser::time::ASN1Time;

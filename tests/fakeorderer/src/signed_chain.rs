@@ -5,9 +5,9 @@ use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
 use configtx::compute_update::compute_update;
-use configtx::identity::SigningIdentity;
 use configtx::update::Update;
 use configtx::{Bundle, bft};
+use identity::SigningIdentity;
 use prost::Message;
 use protos::wire::common::{
     Block, BlockHeader, ChannelHeader, Config, ConfigEnvelope, ConfigGroup, ConfigSignature,

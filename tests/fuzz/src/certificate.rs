@@ -5,8 +5,8 @@
 use std::sync::LazyLock;
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, Signer, TlsAuthorities, Usage};
 use configtx::{Bundle, keys, known_good};
+use identity::{Certificate, Signer, TlsAuthorities, Usage};
 use prost::Message;
 use protos::ChannelId;
 use protos::der::{self, BIT_STRING, INTEGER, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE};

@@ -3,8 +3,8 @@
 use std::sync::{Arc, LazyLock, OnceLock};
 
 use bytes::Bytes;
-use configtx::identity::BatchVerifier;
 use consensus::bft::RequestId;
+use identity::BatchVerifier;
 use ledger::Cursor;
 use orderer::processor::{self, Rules};
 use prost::Message;

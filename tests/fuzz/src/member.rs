@@ -281,7 +281,9 @@ fn submission(envelope: Envelope) -> Submission {
     Submission {
         envelope,
         kind: SubmissionKind::Normal,
-        config_seq: ConfigSeq(0), needs_save: false }
+        config_seq: ConfigSeq(0),
+        needs_save: false,
+    }
 }
 
 /// Runs a cluster that orders envelopes, and replaces its first leader while that leader is disconnected. Returns the

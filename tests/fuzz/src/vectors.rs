@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{Certificate, Signer, SigningIdentity};
+use identity::{Certificate, Signer, SigningIdentity};
 use orderer::processor::Rules;
 use prost::Message;
 use protos::wire::common::{Block, ChannelHeader, Envelope, Header, HeaderType, Payload, SignatureHeader};

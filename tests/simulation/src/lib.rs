@@ -7,6 +7,7 @@
 //! | [`bft`] | the BFT core with Byzantine members |
 //! | [`invariants`] | the checked properties |
 
+#![cfg(feature = "testing")]
 // A module with submodules is stored as NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 

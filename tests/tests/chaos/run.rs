@@ -7,9 +7,9 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use node_api::participation::ChannelInfo;
 use rand::rngs::StdRng;
 use rand::{RngExt as _, SeedableRng as _};
-use sdk::participation::ChannelInfo;
 use sdk::verify::ChainVerifier;
 use tests::fixture::cluster::ClusterSpec;
 use tests::fixture::recorder::Recorder;

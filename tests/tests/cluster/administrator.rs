@@ -5,9 +5,9 @@ use std::process::{Command, Output};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use configtx::validator::propose_config_update;
 use consensus::requirements::HISTORY_BYTES;
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{Block, Status};

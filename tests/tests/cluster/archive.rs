@@ -4,7 +4,8 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
-use sdk::participation::{BlockChoice, Retention};
+use node_api::participation::Retention;
+use sdk::participation::BlockChoice;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::command::{assert_has, ended_with};

@@ -4,10 +4,10 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use client::genesis::BatchSpec;
+use node_api::participation::{ChannelInfo, Status as ChannelStatus};
 use protos::wire::common::Status;
 use sdk::broadcast::{Acknowledge, BroadcastOptions, submit_all};
 use sdk::deliver::{DeliverStream, Position, Resume, Seek};
-use sdk::participation::{ChannelInfo, Status as ChannelStatus};
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};

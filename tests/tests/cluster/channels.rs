@@ -4,10 +4,10 @@ use std::fs;
 use std::path::PathBuf;
 use std::time::Duration;
 
+use node_api::participation::ChannelInfo;
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
-use sdk::participation::ChannelInfo;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;

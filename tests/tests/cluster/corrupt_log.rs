@@ -3,9 +3,9 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
+use node_api::participation::Relation;
 use protos::ChannelId;
 use protos::wire::common::Block;
-use sdk::participation::Relation;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::oracle::Oracle;
@@ -64,7 +64,7 @@ impl World {
 
     /// Waits until the node is a follower of the first channel and reports the reason.
     async fn until_lost(&self) {
-        let is_lost = |info: &sdk::participation::ChannelInfo| {
+        let is_lost = |info: &node_api::participation::ChannelInfo| {
             let reason = info.reason.as_ref();
             info.consensus_relation == Relation::Follower
                 && reason.is_some_and(|reason| reason.contains(LOST))

@@ -48,7 +48,7 @@ async fn leader_hands_over(
     if operation == Operation::Create {
         cluster.orders(&[other; SEGMENT_ENVELOPES], &oracle).await;
     }
-    let is_replaced = |info: &sdk::participation::ChannelInfo| {
+    let is_replaced = |info: &node_api::participation::ChannelInfo| {
         let leader = info.consensus.as_ref().map(|consensus| consensus.leader);
         leader.is_some_and(|id| id != 0 && id != failing as u64 + 1)
     };

@@ -65,7 +65,7 @@ async fn leader_is_replaced_and_recovers(spec: ClusterSpec, folder: fn(&Member) 
             .contains(&cause)
     );
     cluster.orders(&other, &oracle).await;
-    let is_replaced = |info: &sdk::participation::ChannelInfo| {
+    let is_replaced = |info: &node_api::participation::ChannelInfo| {
         let leader = info.consensus.as_ref().map(|consensus| consensus.leader);
         leader.is_some_and(|id| id != 0 && id != hung as u64 + 1)
     };

@@ -162,7 +162,7 @@ pub(crate) async fn member_fetches_a_large_block_over_slow_links() {
     let lagging = (leader + 1) % 3;
     cluster.stop(&[lagging]);
     // A leader retains entries for a follower that was recently active.
-    let is_alone = |info: &sdk::participation::ChannelInfo| {
+    let is_alone = |info: &node_api::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.active.len() == 2)

@@ -3,9 +3,9 @@
 use std::process::Command;
 
 use bytes::Bytes;
+use node_api::participation::ChannelInfo;
 use protos::status::ACTIVE_OUT_OF;
 use sdk::broadcast::Acknowledge;
-use sdk::participation::ChannelInfo;
 use tests::fixture::cluster::check::{SubmitError, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 

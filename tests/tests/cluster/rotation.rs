@@ -181,7 +181,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
 
     // With one node down, rotating another would lose the quorum.
     cluster.stop(&[2]);
-    let is_missed = |info: &sdk::participation::ChannelInfo| {
+    let is_missed = |info: &node_api::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.missing() == [3])
@@ -213,7 +213,7 @@ pub(crate) async fn rotation_waits_for_quorum_and_resumes() {
         0,
         &[],
     );
-    let is_complete = |info: &sdk::participation::ChannelInfo| {
+    let is_complete = |info: &node_api::participation::ChannelInfo| {
         info.consensus
             .as_ref()
             .is_some_and(|consensus| consensus.active.len() == 3)

@@ -2,7 +2,7 @@
 
 use client::config_edit::policy::set_policy;
 use configtx::policy_rule::parse_policy;
-use sdk::participation::IDENTITY_REFUSED;
+use protos::status::IDENTITY_REFUSED;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 

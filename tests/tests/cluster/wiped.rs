@@ -3,7 +3,7 @@
 use std::fs;
 use std::time::Duration;
 
-use sdk::participation::ChannelInfo;
+use node_api::participation::ChannelInfo;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::deployment::local_addresses;
 use tests::fixture::cluster::{Cluster, ClusterSpec};

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::BatchVerifier;
+use identity::BatchVerifier;
 use orderer::processor::{self, ProcessError, Rules, Verdict};
 use protos::wire::common::Status;
 use serde::Deserialize;

@@ -7,7 +7,7 @@ use base64::Engine;
 use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use prost::Message;
 use protos::wire::common::{Block, Config};
 use serde::de::{Deserialize, DeserializeOwned, Deserializer, Error};

@@ -102,16 +102,42 @@ fn folders_in(source: &Path) -> BTreeSet<String> {
 }
 
 #[test]
-fn only_orderer_commands_use_the_operator_library() {
+fn running_node_uses_only_the_deliver_client_of_the_tools() {
     let source = workspace().workspace_root.join("orderer/src");
     let source = source.as_std_path();
-    let users = folders_in(source).into_iter().filter(|folder| {
-        let code = code_of(source, folder);
-        code.values()
-            .flat_map(|text| text.lines())
-            .any(|line| line.trim_start().starts_with("use client::"))
+    let mut running = folders_in(source);
+    running.retain(|folder| !["quickstart", "tools"].contains(&folder.as_str()));
+    let code = running
+        .iter()
+        .flat_map(|folder| code_of(source, folder).into_values());
+    let used: BTreeSet<_> = code.flat_map(|text| tool_modules(&text)).collect();
+    let allowed = ["sdk::connection", "sdk::deliver", "sdk::envelope", "sdk::history"];
+    assert_eq!(used, allowed.map(str::to_owned).into());
+}
+
+/// Returns the first two segments of each path that starts with a crate of the tools.
+fn tool_modules(code: &str) -> Vec<String> {
+    let paths = code.split(|letter: char| !letter.is_alphanumeric() && !"_:".contains(letter));
+    let modules = paths.filter_map(|path| {
+        let (name, rest) = path.trim_prefix("::").split_once("::")?;
+        let is_local = name == "client" && code.contains("mod client;");
+        let is_tool = ["sdk", "client", "devnet"].contains(&name) && !is_local;
+        is_tool.then(|| format!("{name}::{}", rest.split("::").next().unwrap_or_default()))
     });
-    assert_eq!(users.collect::<Vec<_>>(), ["tools"]);
+    modules.collect()
+}
+
+#[test]
+fn server_kit_depends_on_no_configs_or_tools() {
+    let metadata = workspace();
+    let folder = metadata.workspace_root.join("server-kit");
+    let mut packages = metadata.workspace_packages();
+    packages.retain(|package| package.manifest_path.starts_with(&folder));
+    let is_inside = |name: &String| packages.iter().any(|package| *package.name == *name);
+    let edges = edges_of(&metadata).into_iter();
+    let outward = edges.filter(|(user, used)| is_inside(user) && !is_inside(used));
+    let used: BTreeSet<_> = outward.map(|(_, used)| used).collect();
+    assert_eq!(used, ["identity", "protos"].map(str::to_owned).into());
 }
 
 /// Returns the dependencies between the children of the module `parent`, which is empty for the crate's root.

@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::process::Command;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use sha2::{Digest as _, Sha256};
 use tempfile::TempDir;
 use tests::fixture::command::succeed;

@@ -191,7 +191,7 @@ fn p384_key_signs_only_for_its_certificate() {
 #[test]
 fn signing_threads_are_started_by_the_registered_spawner() {
     static STARTED: Mutex<Vec<&str>> = Mutex::new(Vec::new());
-    sdk::pkcs11::spawn_threads_with(|name, work| {
+    hsm::spawn_threads_with(|name, work| {
         STARTED.lock().unwrap().push(name);
         thread::Builder::new().spawn(work)
     });

@@ -2,7 +2,8 @@
 
 use std::time::Duration;
 
-use sdk::participation::{BlockChoice, ChannelInfo, Relation};
+use node_api::participation::{ChannelInfo, Relation};
+use sdk::participation::BlockChoice;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::{Cluster, ClusterSpec};
 use tests::fixture::wait;

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use rand::RngExt as _;
 
 use crate::network::{Network, certificate_in};

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
-use configtx::identity::{Certificate, Signer};
+use identity::{Certificate, Signer};
 use protos::der::{BIT_STRING, SEQUENCE, encode};
 use serde_json::{Value, json};
 use x509_parser::prelude::{FromDer as _, X509Certificate};

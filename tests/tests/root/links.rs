@@ -3,8 +3,8 @@
 use std::time::Duration;
 
 use bytes::Bytes;
+use node_api::participation::ChannelInfo;
 use sdk::broadcast::Acknowledge;
-use sdk::participation::ChannelInfo;
 use tests::fixture::cluster::check::oracle;
 use tests::fixture::cluster::load::{Load, LoadSpec};
 use tests::fixture::cluster::netns::Net;

@@ -1,4 +1,4 @@
-//! Volumes that change between two conversions, or during a copy.
+//! Volumes that change between a takeover and a hand-back, or during a copy.
 
 use std::fs;
 

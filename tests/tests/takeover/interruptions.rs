@@ -1,4 +1,4 @@
-//! Interrupts both conversions at each call that changes the file system, and repeats them.
+//! Interrupts takeover and hand-back at each call that changes the file system, and repeats them.
 
 use std::collections::BTreeMap;
 use std::fs;

@@ -4,14 +4,14 @@
 //! |---|---|
 //! | `nodes` | switches a node between the programs, and checks that it votes |
 //! | `stored` | the volumes in `tests/vectors/fabric`, and how Fabric records them |
-//! | `changes` | channels that are joined, removed or pruned between two conversions |
+//! | `changes` | channels that are joined, removed or pruned between a takeover and a hand-back |
 //! | `index` | when a hand-back keeps Fabric's block index |
 //! | `way_back` | states that a hand-back must accept, and the snapshot that it writes |
 //! | `dry_run` | the dry run of a hand-back |
 //! | `native` | volumes that Ordain has created |
 //! | `recovery` | the recovery procedures on nodes that keep the takeover's variable |
 //! | `refusals` | volumes that must not be converted |
-//! | `interruptions` | a crash or a full disk at each write of both conversions |
+//! | `interruptions` | a crash or a full disk at each write of takeover and hand-back |
 //! | `random` | random round trips with Fabric |
 //! | `sample` | a round trip with the sample settings of Fabric's release |
 //!
@@ -70,7 +70,7 @@ fn main() -> ExitCode {
         refusals::unmounted_or_restored_ledger_volume_keeps_the_logs,
         refusals::fabrics_volume_needs_the_variable_and_the_lock,
         refusals::damaged_volume_is_unchanged_and_converts_after_repair,
-        refusals::deleted_fence_or_owner_stops_both_conversions,
+        refusals::deleted_fence_or_owner_stops_takeover_and_hand_back,
         refusals::hand_back_needs_a_stopped_node_and_its_original_log,
         refusals::hand_back_needs_a_version_that_runs_all_channels,
         refusals::hand_back_after_a_crash_finds_saved_envelopes_in_blocks,

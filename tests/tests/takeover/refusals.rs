@@ -147,7 +147,7 @@ pub(crate) async fn damaged_volume_is_unchanged_and_converts_after_repair() {
     assert_refused(&forgetful, &["take-over"], 1, "older than the blocks");
 }
 
-pub(crate) async fn deleted_fence_or_owner_stops_both_conversions() {
+pub(crate) async fn deleted_fence_or_owner_stops_takeover_and_hand_back() {
     let mut cluster = sole_node();
     assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
     let data = cluster.members[0].data_folder();

@@ -3,10 +3,10 @@
 
 use std::time::Duration;
 
+use node_api::readiness::Readiness;
 use reqwest::{Method, StatusCode};
 use sdk::connection::Address;
 use sdk::participation::{AdminError, answer, http, refused};
-use sdk::readiness::Readiness;
 use sdk::tls::ClientTls;
 use serde::de::DeserializeOwned;
 use serde::{Deserialize, Serialize};

@@ -2,32 +2,16 @@
 
 use std::time::Duration;
 
+use node_api::participation::{ArchiveAcceptance, PruneReport};
 use protos::ChannelId;
 use reqwest::Method;
 use sdk::connection::Address;
-use sdk::participation::{AdminError, ArchiveAcceptance, PruneReport, answer, http, refused};
+use sdk::participation::{AdminError, answer, http, refused};
 use sdk::tls::ClientTls;
 use serde::de::DeserializeOwned;
 
 /// Request timeout. A node may have to wait several minutes for its archive.
 const TIMEOUT: Duration = Duration::from_mins(15);
-
-/// Parses the age of blocks, as in `FileLedger.Retain`: a whole number and one of the units `d`, `h` and `s`. There is no unit `m`,
-/// which could mean minutes, months or megabytes.
-pub fn parse_age(text: &str) -> Option<Duration> {
-    let (digits, unit) = text.split_at(text.find(|c: char| !c.is_ascii_digit())?);
-    let seconds = match unit.trim().to_ascii_lowercase().as_str() {
-        "d" => 24 * 3600,
-        "h" => 3600,
-        "s" => 1,
-        _ => return None,
-    };
-    digits
-        .parse::<u64>()
-        .ok()?
-        .checked_mul(seconds)
-        .map(Duration::from_secs)
-}
 
 /// Which blocks to prune.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
@@ -86,7 +70,7 @@ impl PruneClient {
     }
 
     /// Makes the node adopt its configured archive and restore the missing blocks from other nodes, in the background.
-    /// [`Retention::missing`](sdk::participation::Retention::missing) shows the progress.
+    /// [`Retention::missing`](node_api::participation::Retention::missing) shows the progress.
     pub async fn rebuild_archive(&self, channel: &ChannelId) -> Result<ArchiveAcceptance, AdminError> {
         let url = format!("{}/participation/v1/channels/{channel}/archive", self.base);
         self.send(Method::POST, url).await

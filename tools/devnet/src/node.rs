@@ -1,7 +1,7 @@
 //! Runs `orderer` as a child process.
 //!
 //! The child never outlives this process. Dropping a [`Node`] kills it, and if this process is killed, the node's
-//! standard input closes and the node stops ([`stop_with_parent`]).
+//! standard input closes and the node stops (`orderer start --until-stdin-ends`).
 
 use std::io;
 use std::os::unix::process::ExitStatusExt as _;
@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::process::ExitStatus;
 use std::time::Duration;
 
-use rustix::process::{Signal, getpid, kill_process};
+use rustix::process::Signal;
 use tokio::time::{Instant, sleep, timeout};
 
 use crate::log::Log;
@@ -189,15 +189,6 @@ fn describe(ended: io::Result<ExitStatus>) -> String {
         Ok(status) => status.to_string(),
         Err(error) => error.to_string(),
     }
-}
-
-/// Called by the child: sends itself SIGTERM when its standard input closes. Standard input is a pipe from the parent,
-/// which closes however the parent exits.
-pub fn stop_with_parent() {
-    std::thread::spawn(|| {
-        let _ = io::copy(&mut io::stdin(), &mut io::sink());
-        let _ = kill_process(getpid(), Signal::TERM);
-    });
 }
 
 #[cfg(test)]

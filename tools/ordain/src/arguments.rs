@@ -2,7 +2,7 @@
 
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 
 pub(crate) fn duration(text: &str) -> Result<Duration, String> {
     let parsed: GoDuration = text.parse().map_err(|error| format!("{error}"))?;

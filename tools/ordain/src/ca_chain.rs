@@ -8,7 +8,7 @@ use std::sync::Arc;
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use configtx::Bundle;
-use configtx::identity::{BrokenRule, Certificate, ChainError, Identity, IdentityError};
+use identity::{BrokenRule, Certificate, ChainError, Identity, IdentityError};
 use prost::Message as _;
 use protos::der::{OBJECT_IDENTIFIER, Reader, SEQUENCE};
 use protos::wire::msp::SerializedIdentity;

@@ -4,12 +4,13 @@ use std::ops::Range;
 use std::time::Duration;
 
 use futures::future::join_all;
+use node_api::participation::{ChannelInfo, Relation, Retention, Status};
 use protos::hash::Hash;
 use protos::{BlockNumber, ChannelId};
 use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
-use sdk::deliver::{DeliverError, DeliverService, Position, Resume, Seek};
-use sdk::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo, Relation, Retention, Status};
+use sdk::deliver::{DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use tokio::time::timeout;
 
 use crate::Failure;
@@ -31,6 +32,17 @@ pub(crate) struct Copies {
     pub(crate) pruned: Vec<String>,
     /// The hash of the last block, if known. It covers all earlier blocks, so a node with another one holds another chain.
     last_hash: Option<Hash>,
+}
+
+/// What a node has of a range of blocks.
+#[derive(Clone, Copy)]
+enum Blocks {
+    /// The node serves them.
+    Present,
+    /// The node has pruned the first of them.
+    Pruned,
+    /// The node does not respond, has another chain, or its ledger ends earlier.
+    Unknown,
 }
 
 pub(crate) fn serves_from(info: &ChannelInfo) -> u64 {
@@ -130,11 +142,9 @@ impl Copies {
         let source = BlockSource::new(&targets, client.signer().clone(), DeliverService::Orderer);
         let requests = source
             .nodes_from(0)
-            .map(|node| timeout(TIMEOUT, serves(&source, node, blocks, self.last_hash)));
+            .map(|node| timeout(TIMEOUT, find_copy(&source, node, blocks, self.last_hash)));
         for (target, response) in targets.iter().zip(join_all(requests).await) {
-            if let Ok(Some(serves)) = response {
-                self.add(target.address.to_string(), serves);
-            }
+            self.add(target.address.to_string(), response.unwrap_or(Blocks::Unknown));
         }
     }
 
@@ -145,16 +155,21 @@ impl Copies {
             .as_ref()
             .filter(|retention| retention.trouble.is_some());
         let first = troubled.map_or_else(|| serves_from(report), |retention| retention.first_block);
-        if report.height >= blocks.end && report.status != Status::Failed {
-            self.add(node.to_owned(), first <= blocks.start);
-        }
+        let found = if report.height < blocks.end || report.status == Status::Failed {
+            Blocks::Unknown
+        } else if first <= blocks.start {
+            Blocks::Present
+        } else {
+            Blocks::Pruned
+        };
+        self.add(node.to_owned(), found);
     }
 
-    fn add(&mut self, node: String, is_holder: bool) {
-        if is_holder {
-            self.holders.push(node);
-        } else {
-            self.pruned.push(node);
+    fn add(&mut self, node: String, found: Blocks) {
+        match found {
+            Blocks::Present => self.holders.push(node),
+            Blocks::Pruned => self.pruned.push(node),
+            Blocks::Unknown => {}
         }
     }
 }
@@ -178,12 +193,32 @@ async fn last_hash(
     }
 }
 
-async fn serves(
+async fn find_copy(
     source: &BlockSource,
     node: usize,
     blocks: &Range<u64>,
     last_hash: Option<Hash>,
-) -> Option<bool> {
+) -> Blocks {
+    let Some(mut headers) = first_headers(source, node, blocks, last_hash).await else {
+        return Blocks::Unknown;
+    };
+    loop {
+        match headers.next().await {
+            Ok(Some(_)) => {}
+            Ok(None) => return Blocks::Present,
+            Err(DeliverError::Refused { status: 404 }) => return Blocks::Pruned,
+            Err(_) => return Blocks::Unknown,
+        }
+    }
+}
+
+/// Requests the first headers of `blocks`, if the node responds and its chain contains their last block.
+async fn first_headers(
+    source: &BlockSource,
+    node: usize,
+    blocks: &Range<u64>,
+    last_hash: Option<Hash>,
+) -> Option<DeliverStream> {
     let height = source.tip(node).await.ok()?.height;
     if height < blocks.end {
         return None;
@@ -205,15 +240,7 @@ async fn serves(
         best_effort: true,
         ..Seek::range(first, last)
     };
-    let mut headers = source.reader(node).await.ok()?.stream(seek, Resume::NEVER);
-    loop {
-        match headers.next().await {
-            Ok(Some(_)) => {}
-            Ok(None) => return Some(true),
-            Err(DeliverError::Refused { status: 404 }) => return Some(false),
-            Err(_) => return None,
-        }
-    }
+    Some(source.reader(node).await.ok()?.stream(seek, Resume::NEVER))
 }
 
 #[cfg(test)]

@@ -6,9 +6,9 @@ use std::time::Duration;
 use client::status::{ClusterStatus, NodeAccess, Verdict, maintenance_warning};
 use configtx::Bundle;
 use configtx::maintenance::stops_clients;
+use node_api::participation::{ChannelInfo, Status};
 use protos::ChannelId;
 use sdk::ConnectionFile;
-use sdk::participation::{ChannelInfo, Status};
 use tokio::time::{Instant, timeout_at};
 
 use crate::lookup::channels::{config_on_node, in_time};

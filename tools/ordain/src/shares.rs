@@ -4,9 +4,9 @@ use std::collections::{BTreeMap, BTreeSet};
 
 use client::config_change::facts::plain;
 use client::removal::tls_issuer;
-use configtx::identity::{Certificate, KeyAlgorithm, Msp};
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, bft};
+use identity::{Certificate, KeyAlgorithm, Msp};
 use protos::wire::common::Consenter;
 
 /// Returns the MSP ids of the organisations that claim a consenter. A Raft entry names no organisation, and an

@@ -8,7 +8,7 @@ use client::crypto::{KeyType, OrgKind, OrgSpec, make};
 use client::genesis::{BatchSpec, ConsensusKind, Member, MemberNode, assemble};
 use client::msp_folder;
 use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::ChannelId;
 use sdk::envelope::EnvelopeSigner;
 

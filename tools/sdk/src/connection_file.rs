@@ -22,7 +22,7 @@ use std::path::{Path, PathBuf};
 use std::sync::Arc;
 use std::{fs, io};
 
-use configtx::identity::{Certificate, SigningIdentity};
+use identity::{Certificate, SigningIdentity};
 use protos::{BlockNumber, ChannelId, SealedBlock};
 use serde::{Deserialize, Serialize};
 

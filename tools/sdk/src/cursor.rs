@@ -5,13 +5,13 @@ use std::fs::File;
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
+use atomic_file::{AtomicFile, copy_owner};
 use hex::FromHex as _;
 use protos::block::Hash;
 use protos::{ChannelId, SealedBlock};
 use serde::{Deserialize, Serialize};
 
 use crate::Error;
-use crate::atomic_file::{AtomicFile, copy_owner};
 use crate::repeats::{self, KEPT_MAX, Record, Repeats};
 
 const RECORD_BYTES: u64 = size_of::<Record>() as u64;

@@ -4,7 +4,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, KeyAlgorithm, SignError, SigningIdentity};
+use identity::{Certificate, KeyAlgorithm, SignError, SigningIdentity};
 use prost::Message as _;
 use protos::wire::common::{ChannelHeader, Envelope, Header, HeaderType, Payload, SignatureHeader};
 use protos::{ChannelId, TxId};

@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use configtx::identity::SignError;
+use identity::SignError;
 use protos::TxId;
 
 use crate::connection_file::ConnectionFileError;

@@ -32,11 +32,9 @@
 //! | [`verify`] | a chain's links, data hashes and signatures, checked block by block |
 //! | [`history`] | verification of partial chains, and of blocks from before a migration to BFT |
 //! | [`proof`] | offline proofs of single transactions |
-//! | [`msp_folder`] | loading the identity in an MSP folder |
+//! | [`msp_folder`] | loading the identity in an MSP folder; with the feature `pkcs11`, its key can be in an HSM |
 //! | [`atomic_file`] | crash-safe replacement of a file |
-//! | [`backoff`] | delays between retries |
-//! | `pkcs11` | with the feature `pkcs11`: keys in an HSM |
-//! | `participation`, `readiness`, `config_fetch` | with the feature `admin`: the admin API, the report of `/readyz`, and the unverified newest config |
+//! | `participation`, `config_fetch` | with the feature `admin`: the admin API, and the unverified newest config |
 //!
 //! This crate does not include the command line or operator functions. See the `client` crate for operator functions.
 
@@ -45,8 +43,6 @@
 #![warn(missing_docs)]
 
 mod application;
-pub mod atomic_file;
-pub mod backoff;
 pub mod blocks;
 pub mod broadcast;
 mod channel;
@@ -72,16 +68,10 @@ mod options;
 mod orderer;
 #[cfg(feature = "admin")]
 pub mod participation;
-#[cfg(feature = "pkcs11")]
-pub mod pkcs11;
 pub mod proof;
-#[cfg(feature = "admin")]
-pub mod readiness;
 mod repeats;
 mod reread;
 mod saved_file;
-#[cfg(feature = "admin")]
-mod string_enum;
 mod submit;
 #[cfg(test)]
 mod tests {
@@ -89,12 +79,12 @@ mod tests {
 }
 pub mod verify;
 
+pub use atomic_file;
 pub use ordain_tls as tls;
 
 pub use application::Client;
 pub use backoff::Backoff;
 pub use blocks::Blocks;
-pub use configtx::identity::SignError;
 pub use connection::{Address, Connection, HostPort, Target};
 pub use connection_file::ConnectionFile;
 #[doc(hidden)]
@@ -102,6 +92,7 @@ pub use consensus::SharedHistory;
 pub use cursor::Cursor;
 pub use error::Error;
 pub use follow::{Start, Transaction, TransactionDetails, Transactions};
+pub use identity::SignError;
 pub use options::Options;
 pub use orderer::Orderer;
 pub use submit::{Prepared, Receipt};

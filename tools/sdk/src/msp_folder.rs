@@ -4,7 +4,7 @@ use std::fs;
 use std::io;
 use std::path::{Path, PathBuf};
 
-use configtx::identity::{Certificate, SigningIdentity, SigningIdentityError};
+use identity::{Certificate, SigningIdentity, SigningIdentityError};
 
 #[cfg(feature = "admin")]
 use yaml::YamlError;
@@ -97,8 +97,8 @@ pub(crate) fn with_matching_key(
 
 #[cfg(feature = "pkcs11")]
 fn in_token(file: &Path, msp_id: &str, certificate: Certificate) -> io::Result<SigningIdentity> {
-    let config = crate::pkcs11::read_file(file)?;
-    crate::pkcs11::signing_identity(&config, msp_id, certificate, drop).map_err(io::Error::other)
+    let config = hsm::read_file(file)?;
+    hsm::signing_identity(&config, msp_id, certificate, drop).map_err(io::Error::other)
 }
 
 #[cfg(not(feature = "pkcs11"))]

@@ -3,11 +3,10 @@
 use std::path::{Path, PathBuf};
 use std::{io, path};
 
+use atomic_file::AtomicFile;
 use protos::SealedBlock;
 use protos::block::Hash;
 use sha2::{Digest as _, Sha256};
-
-use crate::atomic_file::AtomicFile;
 
 #[derive(Debug)]
 pub(crate) struct SavedFile {

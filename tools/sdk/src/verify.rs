@@ -7,8 +7,8 @@ use std::sync::{Arc, LazyLock};
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
 use configtx::chain_verify;
-use configtx::identity::{AnyIdentity, BatchVerifier};
 use configtx::signer::SignerError;
+use identity::{AnyIdentity, BatchVerifier};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
 

@@ -3,8 +3,8 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
 use jiff::civil::Date;
+use protos::duration::GoDuration;
 
 /// The file or directory that a command creates.
 #[derive(Debug, clap::Args)]

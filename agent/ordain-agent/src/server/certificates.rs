@@ -27,7 +27,7 @@ pub(super) fn list(channel: &Channel) -> Vec<ExpiringCertificate> {
     }
     all.extend_from_slice(&channel.relay.cas);
     let config = channel.member.replica().position().borrow().config.clone();
-    all.extend(in_configs([&*config]));
+    all.extend(in_configs([config.named_msps()]));
     all
 }
 

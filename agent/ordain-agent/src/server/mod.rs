@@ -105,7 +105,7 @@ const HEALTH_NAMES: [&str; 10] = [
 
 /// Runs the agent until a signal or a fatal error.
 pub(crate) fn run(config: &Config, program: Program<'_>, logging: Logging) -> Result<(), Failure> {
-    sdk::pkcs11::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
+    hsm::spawn_threads_with(|name, work| supervisor::Task::scoped(name).spawn_thread(work));
     let runtime = tokio::runtime::Builder::new_multi_thread()
         .enable_all()
         .build()

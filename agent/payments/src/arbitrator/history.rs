@@ -16,7 +16,7 @@ use futures::stream::{self, BoxStream, StreamExt as _};
 use prost::Message;
 use tokio::sync::{Mutex, watch};
 
-use crate::restored::first_number_after_restore;
+use crate::restore::first_number_after_restore;
 use crate::wire::arbitrator::{CloseKind, CloseTotals, ClosedChannel, ContractOutcome};
 use state::fold::state::after_prefix;
 use state::fold::{Source as _, Writes, key};

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | `channel` | the task of one payment channel |
 //! | `machine`, `contract`, `decisions` | pure functions that choose the next action |
-//! | `watcher` | the status on the ordering channel |
+//! | `status` | the status on the ordering channel |
 //! | `log` | durable state |
 //! | `contract_resolver`, `resolver`, `drive` | the resolver trait, its built-in implementation, and the loop that runs one |
 //! | `error` | errors of logs and resolvers |
@@ -37,11 +37,11 @@ mod log;
 mod machine;
 mod overview;
 mod resolver;
+mod status;
 pub(crate) mod swap;
 #[cfg(test)]
 mod tests;
 mod times;
-mod watcher;
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::{Arc, Weak};
@@ -77,7 +77,7 @@ pub use log::{ArbitratorLog, CommitSet, StoreLog};
 pub use machine::ArbitratorState;
 pub use overview::OpenContract;
 pub use resolver::{Checkpoint, ResolverKit, decode_resolver};
-pub use watcher::{CloseEvent, StateReader};
+pub use status::{CloseEvent, StateReader};
 
 /// Command queue capacity for each payment channel task.
 const ORDERS_MAX: usize = 16;

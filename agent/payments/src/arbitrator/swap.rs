@@ -6,8 +6,8 @@ use prost::Message as _;
 
 use super::machine::Stage;
 use super::overview::OpenContract;
+use super::status::Findings;
 use super::times::Times;
-use super::watcher::Findings;
 use crate::wire::arbitrator::ClosedChannel;
 use state::fold::StateTx;
 use state::modules::swap_channel::{self, Agreement};

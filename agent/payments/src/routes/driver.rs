@@ -9,12 +9,12 @@ use tokio::time::{sleep, timeout};
 
 use super::next::{Facts, LockAction};
 use super::registry::ChannelLock;
-use crate::guards::check_guards;
+use crate::guarded::check_guards;
 use crate::pair::LockStatus;
 use crate::pair::changes::REASON_BYTES_MAX;
 use crate::preimages::{Hash, Preimage, hash};
 use crate::watch::channel::submission_key;
-use crate::watch::guard::delay;
+use crate::watch::defence::delay;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, CancelLock, SettleLock};
 use crate::{PaymentError, Payments};

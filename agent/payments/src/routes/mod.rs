@@ -34,7 +34,7 @@ use super::pair::RequestError;
 use super::pair::changes::{ROUTE_MAX, hash_of};
 use super::{PaymentError, Payments};
 use crate::preimages::{Hash, Preimage, hash};
-use crate::watch::guard::delay;
+use crate::watch::defence::delay;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{AddLock, Receivable, Verdict};
 use state::account::Account;

@@ -14,10 +14,10 @@
 //! | `calls`, `opening`, `info`, `error` | user requests, status and errors |
 //! | `keys` | requests that run at most once for each key |
 //! | `peers` | messages to and from partners |
-//! | `informer` | sends states to remote guards |
-//! | `watcher` | the loop that refutes old states and keeps both ledgers in sync |
+//! | `guarded` | sends states to remote guards |
+//! | `defence` | the loop that refutes old states and keeps both ledgers in sync |
 //! | `ending` | swap channels for the [arbitrator](crate::arbitrator), which closes them and records how they ended |
-//! | `guard` | swap channels guarded for others |
+//! | `guarding` | swap channels guarded for others |
 //! | `applications` | multi-ledger channels of applications, behind the [`Watcher`](crate::watch::Watcher) trait |
 //! | `confirm` | checks that a state can be enforced on both ledgers |
 //! | `records` | persistence |
@@ -28,12 +28,13 @@ mod applications;
 mod calls;
 mod channel;
 mod confirm;
+mod defence;
 mod duties;
 mod ending;
 mod error;
-mod guard;
+mod guarded;
+mod guarding;
 mod info;
-mod informer;
 mod keys;
 mod opening;
 mod peers;
@@ -41,7 +42,6 @@ mod records;
 #[cfg(test)]
 mod tests;
 mod view;
-mod watcher;
 
 use std::collections::BTreeMap;
 use std::sync::Arc;
@@ -56,7 +56,7 @@ use tokio::time::{Instant, sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
 use crate::Payments;
-use crate::guards::GuardStatus;
+use crate::guarded::GuardStatus;
 use crate::watch::local::SwapStore;
 use crate::wire::swaps::Update;
 pub use applications::{MultiLedgerEvent, MultiLedgerWatcher};
@@ -75,7 +75,7 @@ use state::replica::Position;
 use state::tasks::TaskGroup;
 use view::{View, Views};
 #[cfg(test)]
-pub(crate) use {confirm::Undefended, guard::Refusal, peers::unwrap_message, peers::wrap_message};
+pub(crate) use {confirm::Undefended, guarding::Refusal, peers::unwrap_message, peers::wrap_message};
 
 /// Maximum interval between checks of all swap channels, and between retransmissions of a message.
 const POLL_INTERVAL: Duration = Duration::from_secs(1);

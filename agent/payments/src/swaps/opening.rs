@@ -14,7 +14,7 @@ use super::view::View;
 use super::{Amount, Entry, SwapError, SwapLedger, Swaps};
 use crate::PaymentError;
 use crate::arbitrator::swap::half_params;
-use crate::guards::check_guards;
+use crate::guarded::check_guards;
 use crate::wire::swaps::Record;
 use state::account::Account;
 use state::fold::beats;

@@ -7,9 +7,9 @@ use prost::Message as _;
 
 use super::{ChannelTask, Effects};
 use crate::ReceivedPayment;
-use crate::lost::note_lost_payment;
 use crate::pair::hash_of;
 use crate::preimages::Hash;
+use crate::restore::lost_payments::note_lost_payment;
 use crate::wire::payments::request::Change;
 use crate::wire::payments::{Half, Pair as Record, Verdict};
 use state::fold::{Writes, key};

@@ -12,7 +12,7 @@ use crate::pair::{HashFacts, PairContext};
 use crate::preimages::{Hash, Preimage};
 use crate::routes::MAX_LOCK_LIFETIME;
 use crate::routes::registry::worst;
-use crate::watch::guard::delay;
+use crate::watch::defence::delay;
 use crate::wire::payments::Request;
 use crate::wire::payments::pair_message::Kind;
 use crate::wire::payments::request::Change;

@@ -13,7 +13,7 @@ use tokio::sync::{mpsc, watch};
 use tokio::time::{sleep, timeout};
 use tokio_util::sync::CancellationToken;
 
-use super::link::{Introduction, handshake};
+use super::links::connection::{Introduction, handshake};
 use super::links::{Guarded, Links, PeerEvent, ServeGuarded};
 use super::{Guards, WithoutGuard};
 use crate::watch::{local, mocks, remote};
@@ -162,7 +162,7 @@ fn guarded_with(events: mocks::EventSubscriber) -> (Pair, Guards) {
 #[derive(Clone)]
 struct NoMember;
 
-impl crate::guards::GuardedMember for NoMember {
+impl crate::guarded::GuardedMember for NoMember {
     fn has_started(&self) -> bool {
         false
     }

@@ -5,7 +5,7 @@ use parking_lot::Mutex;
 use tokio::io::{copy_bidirectional, duplex};
 
 use super::*;
-use crate::guards::GuardedChannel;
+use crate::guarded::GuardedChannel;
 use crate::watch::{SignedState, Watcher as _};
 use crate::wire::guard::Watched;
 use ::state::wire::settlement::Signed;

@@ -11,7 +11,7 @@
 //! |---|---|
 //! | [`local`] | the watcher of this agent |
 //! | [`remote`] | the client and server for a watcher in another agent |
-//! | [`guard`] | the loop that compares the stored states with the channel's state |
+//! | [`defence`] | the loop that compares the stored states with the channel's state |
 //! | [`duties`] | decides when to refute, reveal and conclude; no I/O |
 //! | `submissions` | the messages in flight |
 //! | [`channel`] | event subscription and registration on a real channel |
@@ -21,9 +21,9 @@
 //! Guards do not hold account keys. See `docs/spec/services.md` §2.
 
 pub mod channel;
+pub mod defence;
 pub mod duties;
 mod event;
-pub mod guard;
 pub(crate) mod late;
 pub mod local;
 #[cfg(any(test, feature = "mocks"))]

@@ -39,7 +39,7 @@ pub use payments::links::MemberTls;
 use payments::links::{Links, ServeGuarded, guarded_as};
 use payments::watch::channel::Events;
 use payments::watch::local::Watcher;
-use payments::watch::{guard, remote};
+use payments::watch::{defence, remote};
 use payments::{Guards, Parts};
 use state::account::{Account, AccountKey, ChannelTag};
 use state::fold::{Code, Fold, FoldError};
@@ -412,7 +412,7 @@ async fn start_payments(
         without: settings.without_guard,
     };
     let guarding = (replica.clone(), submitter.clone(), organisation.to_owned());
-    tasks.spawn(async move { guard::run(guard, guarding.0, guarding.1, &guarding.2).await });
+    tasks.spawn(async move { defence::run(guard, guarding.0, guarding.1, &guarding.2).await });
     let keep = |(name, address): (&String, &String)| Ok((name.clone(), links.keep(address)?));
     let partners = settings.partners.iter().map(keep);
     let parts = Parts {

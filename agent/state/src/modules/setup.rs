@@ -14,8 +14,8 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use configtx::policy::{Reading, SignedData};
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::wire::common::SignatureHeader;
 

@@ -2,6 +2,8 @@ mod cost;
 mod readings;
 mod unsatisfied;
 
+use identity::MspLevel;
+use identity::testing::{Issuer, Spec, certificate_pem, config, ed25519, p256, serialized, settings};
 use proptest::prelude::*;
 use prost::Message as _;
 use protos::wire::common::implicit_meta_policy::Rule as MetaRule;
@@ -13,8 +15,6 @@ use protos::wire::common::{
 };
 
 use super::*;
-use crate::identity::MspLevel;
-use crate::identity::testing::{Issuer, Spec, certificate_pem, config, ed25519, p256, serialized, settings};
 use crate::policy_rule::parse_signature;
 
 /// A fixture with one organisation, "Org", and helpers for signing as its members.
@@ -369,7 +369,7 @@ fn two_encodings_of_one_certificate_are_one_signer() {
     let der = world.root.issue(&Spec::leaf("user"), &key);
     // Append an element after the signature, which parsers skip, and increase the length by two bytes.
     let content = [&der[4..], &[5, 0]].concat();
-    let twin = crate::identity::testing::sequence(&content);
+    let twin = identity::testing::sequence(&content);
     let sign = |der: &[u8]| Signed {
         identity: serialized(certificate_pem(der)),
         data: b"data".to_vec(),

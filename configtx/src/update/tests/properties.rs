@@ -2,16 +2,16 @@
 
 use std::collections::BTreeMap;
 
+use identity::SigningIdentity;
 use proptest::collection::{btree_map, vec};
 use proptest::prelude::*;
 use prost::encoding::{bytes as bytes_field, uint64};
+use protos::decode::without_mistyped;
 use protos::wire::common::{ConfigEnvelope, ConfigPolicy, ConfigValue, Policy};
 
 use super::*;
 use crate::compute_update::compute_update;
-use crate::decode::without_mistyped;
 use crate::explain::{ElementChange, explain};
-use crate::identity::SigningIdentity;
 use crate::testing::{config_block, signed_bytes};
 use crate::{outline, validator};
 

@@ -7,6 +7,7 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
+use identity::{BrokenRule, Certificate, IdentityError, PublicKey, TlsAuthorities, TlsCertificateError};
 use prost::Message as _;
 use protos::address::host_port;
 use protos::wire::common::Consenter;
@@ -14,9 +15,6 @@ use protos::wire::msp::SerializedIdentity;
 
 use crate::address::Address;
 use crate::consensus_metadata::{Consenters, ETCDRAFT, consenters_of};
-use crate::identity::{
-    BrokenRule, Certificate, IdentityError, PublicKey, TlsAuthorities, TlsCertificateError,
-};
 use crate::keys::ORDERER_WRITERS_PATH;
 use crate::policy::PolicyError;
 use crate::{Bundle, bft, raft};

@@ -2,7 +2,7 @@ use std::time::UNIX_EPOCH;
 
 use bytes::Bytes;
 use configtx::genesis::genesis_block_like;
-use configtx::identity::key::Signer;
+use identity::key::Signer;
 use prost::Message as _;
 use protos::wire::smartbftprotos::ViewMetadata;
 use protos::{ConfigSeq, Envelope};

@@ -47,7 +47,9 @@ impl Heard {
 pub(super) enum Absence {
     /// The member has not reached the leader since it started.
     Disconnected,
+    /// The leader's lists omit the member, although it has not withheld its responses.
     Unheard,
+    /// The member does not acknowledge entries, usually because a write to its log is pending.
     Stalled,
 }
 
@@ -79,25 +81,44 @@ pub(super) struct ActiveList {
     /// Serialized `etcdraft.ClusterMetadata`, and the members that have received it.
     metadata: Bytes,
     sent_to: Vec<ConsenterId>,
-    /// On a follower: the received list, and whether to log the next list even if it is unchanged.
+    /// On a follower: the received list.
     received: Heard,
-    repeats_notice: bool,
+    logging: Logging,
     own: OwnStanding,
+}
+
+/// When a follower logs a received list.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Logging {
+    /// Only if the list has changed.
+    #[default]
+    OnChange,
+    /// The next list is logged even if it is unchanged.
+    Next,
 }
 
 /// A member's view of its own participation. It outlasts a leader, because a new leader has no list at first.
 #[derive(Clone, Copy, Debug, Default)]
 struct OwnStanding {
-    /// A leader has heard this run. A list alone does not prove that, because it may describe the previous run.
-    is_confirmed: bool,
-    /// Until then: whether the transport lacks a connection to the leader.
-    is_disconnected: bool,
+    link: Link,
     /// Ticks for which the received lists have omitted this member without an excuse.
     omitted_ticks: u64,
     /// The log write that this member's responses waited for at the last tick.
     awaited_write: Option<u64>,
     /// Before this tick, an omission may result from responses that this member has withheld.
     excused_until: u64,
+}
+
+/// What a member knows about its link to the leader in this run.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+enum Link {
+    /// No leader has heard this run yet. A list alone does not prove that, because it may describe the previous run.
+    #[default]
+    Unconfirmed,
+    /// No leader has heard this run yet, and the transport has no connection to the leader.
+    Disconnected,
+    /// A leader has listed this member while it was connected, or this member has led.
+    Confirmed,
 }
 
 /// The time that a leader needs to replace an outdated list.
@@ -111,13 +132,13 @@ impl ActiveList {
         *self = Self {
             sent_at: self.sent_at,
             sent_to: std::mem::take(&mut self.sent_to),
-            repeats_notice: self.repeats_notice,
+            logging: self.logging,
             own: self.own,
             ..Self::default()
         };
         if view.node.leads() {
             self.own = OwnStanding {
-                is_confirmed: true,
+                link: Link::Confirmed,
                 ..OwnStanding::default()
             };
         }
@@ -126,12 +147,12 @@ impl ActiveList {
     /// Forces the next list to be logged even if it is unchanged, because tools wait for that line after a membership
     /// change.
     pub(super) fn repeat_notice(&mut self) {
-        self.repeats_notice = true;
+        self.logging = Logging::Next;
     }
 
     /// Returns whether to send the list in this tick. The list is sent when it is stable and has either changed or was
     /// last sent an election timeout ago. It is resent because a follower loses it on restart.
-    fn is_due(&mut self, list: Heard, view: View<'_>) -> bool {
+    fn should_send(&mut self, list: Heard, view: View<'_>) -> bool {
         self.stable = if list == self.now { self.stable + 1 } else { 0 };
         self.now = list;
         let (now, sent) = (&self.now.active, &self.sent.active);
@@ -141,8 +162,8 @@ impl ActiveList {
         // A returning member waits for the list.
         let has_grown = (1..now.len()).contains(&sent.len()) && sent.iter().all(|id| now.contains(id));
         let is_stable = is_complete || has_grown || self.stable >= view.limits.stable_ticks;
-        let is_due = self.now != self.sent || view.clock.now - self.sent_at >= view.clock.election;
-        if !is_stable || !is_due {
+        let is_outdated = self.now != self.sent || view.clock.now - self.sent_at >= view.clock.election;
+        if !is_stable || !is_outdated {
             return false;
         }
         self.sent.clone_from(&self.now);
@@ -203,7 +224,7 @@ impl ActiveList {
             return self.tick_follower(view);
         }
         let repeat_ticks = view.clock.to_ticks(REPEAT_INTERVAL);
-        if self.is_due(Heard::by_leader(view, tracker), view) {
+        if self.should_send(Heard::by_leader(view, tracker), view) {
             seen.mark_later_ids_new(view);
             self.refresh_metadata(view, seen);
             ctx.notice(Notice::ActiveNodes(self.sent.active.clone()));
@@ -252,7 +273,7 @@ impl ActiveList {
         for id in list.active.iter().filter(|id| **id != own) {
             seen.mark_seen(*id);
         }
-        if std::mem::take(&mut self.repeats_notice) || list.active != self.received.active {
+        if std::mem::take(&mut self.logging) == Logging::Next || list.active != self.received.active {
             ctx.notice(Notice::ActiveNodesReceived(list.active.clone()));
         }
         if list.contains(own) {
@@ -262,18 +283,22 @@ impl ActiveList {
     }
 
     /// Asks the transport about its connection to the leader, until a leader has heard this run. Returns whether the
-    /// result has changed.
+    /// connection has appeared or disappeared.
     pub(super) fn check_connection(
         &mut self,
         view: View<'_>,
         is_connected: impl Fn(ConsenterId) -> bool,
     ) -> bool {
-        let Some(leader) = view.node.leader().filter(|_| !self.own.is_confirmed) else {
+        let Some(leader) = view.node.leader().filter(|_| self.own.link != Link::Confirmed) else {
             return false;
         };
-        let is_connected = is_connected(leader);
-        self.own.is_confirmed = is_connected && self.received.contains(view.node.id());
-        std::mem::replace(&mut self.own.is_disconnected, !is_connected) == is_connected
+        let link = match (is_connected(leader), self.received.contains(view.node.id())) {
+            (false, _) => Link::Disconnected,
+            (true, false) => Link::Unconfirmed,
+            (true, true) => Link::Confirmed,
+        };
+        let before = std::mem::replace(&mut self.own.link, link);
+        (before == Link::Disconnected) != (link == Link::Disconnected)
     }
 
     /// Whether the leader reports that it receives nothing from `id`.
@@ -291,7 +316,7 @@ impl ActiveList {
     pub(super) fn absence(&self, view: View<'_>) -> Option<Absence> {
         if self.own.omitted_ticks > replacement_ticks(view) {
             Some(Absence::Unheard)
-        } else if self.own.is_disconnected {
+        } else if self.own.link == Link::Disconnected {
             Some(Absence::Disconnected)
         } else {
             let own = view.node.id();
@@ -302,8 +327,12 @@ impl ActiveList {
 
     /// Whether the leader may not hear this member, so that submissions must wait. The first lists after a start
     /// usually omit the member, and prove nothing.
-    pub(super) fn is_in_doubt(&self, view: View<'_>) -> bool {
-        self.own.is_disconnected || (self.own.is_confirmed && self.is_unexcused(view))
+    pub(super) fn may_be_unheard(&self, view: View<'_>) -> bool {
+        match self.own.link {
+            Link::Unconfirmed => false,
+            Link::Disconnected => true,
+            Link::Confirmed => self.is_unexcused(view),
+        }
     }
 
     /// The members that are known to participate. Members that the config has removed may still respond, or be in the

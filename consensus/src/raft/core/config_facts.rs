@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
-use configtx::decode::decode;
 use configtx::keys::{CONSENSUS_TYPE, ORDERER};
 use configtx::{Severity, outline};
+use protos::decode::decode;
 use protos::envelope::Opened;
 use protos::limits::{check_elements, contents};
 use protos::wire::common::{ConfigValue, Envelope, HeaderType, Payload};

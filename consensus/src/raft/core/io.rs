@@ -20,7 +20,7 @@ use crate::wal::{LogWrite, Loss, MembersAt};
 
 impl RaftCore {
     pub(super) fn received(&mut self, from: ConsenterId, message: ClusterMessage, ctx: &mut StepContext<'_>) {
-        if self.eviction.is_evicted() && !message.is_forgotten() {
+        if self.eviction.is_evicted() && !message.is_unmarked_envelope() {
             return;
         }
         if !self.tracker.has(from) {

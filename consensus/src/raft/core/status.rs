@@ -198,7 +198,8 @@ impl RaftCore {
         if !self.members.ids().contains(&self.node.id()) {
             return Some("this node is no longer a consenter of the channel");
         }
-        if self.active.is_in_doubt(view!(self)) || self.active.absence(view!(self)) == Some(Absence::Unheard)
+        if self.active.may_be_unheard(view!(self))
+            || self.active.absence(view!(self)) == Some(Absence::Unheard)
         {
             return Some(Absence::Unheard.reason());
         }

@@ -4,7 +4,7 @@
 use axum::body::Body;
 use axum::http::{Response, StatusCode};
 use ledger::archive::BlockRanges;
-use sdk::participation::{ArchiveAcceptance, BlockRange};
+use node_api::participation::{ArchiveAcceptance, BlockRange};
 
 use super::{prune, reply};
 use crate::multichannel::retention::{Acceptance, PruneError};

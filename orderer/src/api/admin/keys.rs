@@ -9,7 +9,7 @@ use axum::http::{Method, Response, StatusCode};
 use axum::middleware;
 use axum::routing::any;
 use http_server::http1::with_request_id;
-use sdk::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
+use node_api::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
 
 use super::reply;
 use crate::cause::Cause;

@@ -8,10 +8,10 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use input::advice::NEXT;
 use ledger::ReadError;
+use node_api::participation::recent::TrustedBlock;
+use node_api::participation::{Relation, Status};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
-use sdk::participation::recent::TrustedBlock;
-use sdk::participation::{Relation, Status};
 
 use super::registrar::{BlockChoice, ChannelInfo, ConsensusInfo, FetchError, Registrar};
 use crate::cause::{BoxedError, cause};

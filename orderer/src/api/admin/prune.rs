@@ -42,7 +42,7 @@ pub(super) fn response(result: &Result<PruneReport, PruneError>) -> Response<Bod
         Ok(report) => report,
         Err(error) => return reply::error(status(error), &error.to_string()),
     };
-    let body = sdk::participation::PruneReport {
+    let body = node_api::participation::PruneReport {
         from: report.from.0,
         first_block: report.first.0,
         bytes: report.bytes,

@@ -3,10 +3,10 @@
 use bytes::Bytes;
 use consensus::ClusterStatus;
 use futures::future::BoxFuture;
+use node_api::participation::recent::TrustedBlock;
+use node_api::participation::{Relation, Status};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
-use sdk::participation::recent::TrustedBlock;
-use sdk::participation::{Relation, Status};
 
 use crate::cause::Cause;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};

@@ -8,10 +8,10 @@ use axum::http::header::{ALLOW, CACHE_CONTROL, CONTENT_TYPE, LOCATION};
 use axum::http::{HeaderName, HeaderValue, Method, Response, StatusCode};
 use bytes::Bytes;
 use logging::Excerpt;
+use node_api::participation::keys::KeyStatus;
+use node_api::participation::{self, ChannelEntry, ChannelList, Consensus, IncompatibleMember, Retention};
 use protos::status::INVALID_METHOD;
 use protos::{ChannelId, ConsenterId, SealedBlock};
-use sdk::participation::keys::KeyStatus;
-use sdk::participation::{self, ChannelEntry, ChannelList, Consensus, IncompatibleMember, Retention};
 use serde::Serialize;
 
 use super::registrar::{ChannelInfo, ConsensusInfo, FetchError};

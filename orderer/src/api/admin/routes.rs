@@ -12,9 +12,9 @@ use axum::routing::any;
 use futures::future::BoxFuture;
 use http_server::http1::{no_such_path, with_request_id};
 use logging::Excerpt;
+use node_api::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
-use sdk::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 
 use super::form::{FormError, FormReader};
 use super::registrar::{BlockChoice, ChannelInfo, Registrar};

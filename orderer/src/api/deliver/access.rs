@@ -2,10 +2,10 @@
 
 use std::time::{Duration, SystemTime};
 
-use configtx::identity::AnyIdentity;
 use configtx::maintenance;
 use configtx::policy::{PolicyError, SignedData, accepted_identities};
 use configtx::signer::SignerError;
+use identity::AnyIdentity;
 use protos::ConfigSeq;
 
 use super::request::SeekRequest;
@@ -36,7 +36,7 @@ pub struct Access {
 impl Access {
     /// Creates the state for a request that is not yet authorized.
     pub fn new(request: &SeekRequest, no_expiration_checks: bool) -> Self {
-        let expires_at = configtx::identity::expires_at(request.creator());
+        let expires_at = identity::expires_at(request.creator());
         Self {
             expires_at: expires_at.filter(|_| !no_expiration_checks),
             granted_at: None,

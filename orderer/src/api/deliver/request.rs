@@ -3,11 +3,11 @@
 use std::time::{Duration, SystemTime, UNIX_EPOCH};
 
 use bytes::Bytes;
+use node_api::statement::StatementRequest;
 use prost::Message;
 use protos::envelope::{OpenError, Opened};
 use protos::wire::common::SignatureHeader;
 use protos::wire::orderer::SeekInfo;
-use sdk::proof::statement::StatementRequest;
 
 /// A parsed request and its signer.
 #[derive(Clone, Debug)]

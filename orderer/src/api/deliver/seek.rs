@@ -6,7 +6,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use ledger::{Cursor, ReadError, SeekStatus, Step};
 use logging::limiter::ClientErrorLimiter;
 use protos::wire::common::Status as WireStatus;

@@ -2,9 +2,9 @@
 
 use std::sync::Arc;
 
-use configtx::identity::SigningIdentity;
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
+use identity::SigningIdentity;
 use ledger::ReadError;
 use protos::wire::common::Status as WireStatus;
 use protos::{BlockNumber, Height, SealedBlock};

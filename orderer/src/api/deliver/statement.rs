@@ -2,13 +2,13 @@
 
 use std::sync::Arc;
 
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
+use node_api::statement::{Statement, StatementRequest, StatementResponse};
 use prost::Message as _;
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::Status as WireStatus;
 use protos::wire::orderer::{SeekInfo, SeekOldest, SeekPosition, seek_info, seek_position};
 use protos::{BlockNumber, SealedBlock, block};
-use sdk::proof::statement::{Statement, StatementRequest, StatementResponse};
 
 use super::seek::{BlockSink, NoBlock, Seek};
 use crate::codec;

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use configtx::roster;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
-use sdk::Address;
+use sdk::connection::Address;
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct Endpoint {

@@ -6,7 +6,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use parking_lot::Mutex;
-use sdk::Connection;
+use sdk::connection::Connection;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_check_response::ServingStatus;
@@ -62,7 +62,7 @@ impl Permits {
 
 /// Whether the node provides a service that only Ordain has.
 pub(super) async fn is_ordain(connection: &Connection) -> bool {
-    let service = sdk::proof::statement::SERVICE.to_owned();
+    let service = node_api::statement::SERVICE.to_owned();
     let mut health = HealthClient::new(connection.channel());
     let response = health.check(HealthCheckRequest { service }).await;
     response.is_ok_and(|response| response.get_ref().status() == ServingStatus::Serving)

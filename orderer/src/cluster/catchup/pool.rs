@@ -2,7 +2,7 @@
 
 use std::collections::VecDeque;
 
-use sdk::Connection;
+use sdk::connection::Connection;
 
 use crate::cluster::dial::STREAMS_MAX;
 

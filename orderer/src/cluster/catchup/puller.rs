@@ -7,13 +7,13 @@ use std::time::Duration;
 
 use arc_swap::{ArcSwap, ArcSwapOption};
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use consensus::{ConsenterMetadata, ConsenterTable, Member};
+use identity::SigningIdentity;
+use ordain_tls::{Authorities, ClientTls};
 use parking_lot::Mutex;
 use protos::ChannelId;
 use rustls::pki_types::CertificateDer;
-use sdk::tls::{Authorities, ClientTls};
-use sdk::{Connection, Target};
+use sdk::connection::{Connection, Target};
 
 use super::endpoints::{self, Endpoint};
 use super::permits::Permits;
@@ -248,7 +248,7 @@ impl PullTls {
         Ok(())
     }
 
-    fn for_endpoint(&self, endpoint: &Endpoint) -> Result<ClientTls, sdk::tls::TlsError> {
+    fn for_endpoint(&self, endpoint: &Endpoint) -> Result<ClientTls, ordain_tls::TlsError> {
         let mut trusted = Vec::clone(&self.trusted.load());
         trusted.extend(endpoint.root_cas.iter().map(|der| der.to_vec().into()));
         let tls = ClientTls::showing(self.own_pair.shown(), Authorities::new(&trusted))?;

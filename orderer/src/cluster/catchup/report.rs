@@ -4,7 +4,7 @@ use std::time::Instant;
 
 use logging::limiter::{LogLimiter, suppressed_note};
 use protos::{ChannelId, SealedBlock};
-use sdk::Address;
+use sdk::connection::Address;
 
 use super::LOGGER;
 use super::plan::SourceError;

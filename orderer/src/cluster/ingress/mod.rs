@@ -127,7 +127,7 @@ impl Step {
         let dialled = request.uri().authority().cloned();
         let messages = Self::messages(request, bytes_max, &call);
         let open = OpenStream::new(Arc::clone(&self.cluster), key.clone(), dialled);
-        let stream = self.admit(peer, origin, key, None);
+        let stream = self.admit(peer, origin, key, Protocol::Raft);
         self.serve(call, peer, async move {
             let _open = open;
             Arc::new(stream).run(messages).await
@@ -206,11 +206,11 @@ impl Step {
             proven.map_err(|why| self.refuse(Refusal::access_denied(&why.to_string()), &origin))?;
         directory.record_call(&key, Instant::now());
         messages.set_bytes_max(self.recv_bytes_max);
-        Ok(self.admit(peer, origin, key, Some(channel)))
+        Ok(self.admit(peer, origin, key, Protocol::Bft { channel }))
     }
 
     /// Charges a new stream and its connection to the caller with `key`.
-    fn admit(&self, peer: &Peer, origin: Origin, key: CallerKey, channel: Option<String>) -> Stream {
+    fn admit(&self, peer: &Peer, origin: Origin, key: CallerKey, protocol: Protocol) -> Stream {
         let budget = self.budgets.get(&key, &self.cluster);
         let count_channels = || self.cluster.directory.count_channels(&key);
         if budget.connections.admit(&peer.window, count_channels) {
@@ -229,7 +229,7 @@ impl Step {
             key,
             budget,
             window: peer.window.clone(),
-            channel,
+            protocol,
         }
     }
 
@@ -307,8 +307,16 @@ struct Stream {
     key: CallerKey,
     budget: Arc<CallerBudget>,
     window: ReceiveWindow,
-    /// `None` if each message names its channel.
-    channel: Option<String>,
+    protocol: Protocol,
+}
+
+/// The cluster service that a stream has called.
+#[derive(PartialEq, Eq)]
+enum Protocol {
+    /// Each message names its channel.
+    Raft,
+    /// The stream has authenticated for one channel.
+    Bft { channel: String },
 }
 
 impl Stream {
@@ -367,8 +375,10 @@ impl Stream {
     /// Returns the size of the largest message that the caller may send on this stream; 0 if it is not a consenter.
     fn bytes_max(&self) -> usize {
         let channels = self.step.cluster.directory.channels_of(&self.key);
-        let is_addressed =
-            |channel: &ChannelId| self.channel.as_ref().is_none_or(|name| name == channel.as_str());
+        let is_addressed = |channel: &ChannelId| match &self.protocol {
+            Protocol::Raft => true,
+            Protocol::Bft { channel: name } => name == channel.as_str(),
+        };
         let addressed = channels.iter().filter(|(channel, _)| is_addressed(channel));
         let limits = addressed.filter_map(|(channel, from)| self.channel_bytes_max(channel, *from));
         limits.max().unwrap_or(0)
@@ -381,7 +391,7 @@ impl Stream {
         let limit = receive_limit(self.step.recv_bytes_max, block.max(chain.message_bytes_max()));
         // The entries and snapshots for a lagging Raft member may have been ordered under any config.
         let leader = chain.status().cluster.and_then(|cluster| cluster.leader);
-        let is_raft_leader = self.channel.is_none() && leader == Some(from);
+        let is_raft_leader = self.protocol == Protocol::Raft && leader == Some(from);
         Some(if is_raft_leader {
             limit.max(ANY_CONFIG_BLOCK_BYTES)
         } else {
@@ -397,8 +407,8 @@ impl Stream {
         release: impl FnOnce(),
     ) -> Result<(), Refusal> {
         let is_large = batch.iter().any(|message| message.len() > LARGE_BYTES_MIN);
-        let mut taking = Arc::clone(self).take_all(batch).boxed();
-        let start = move || (&mut taking).now_or_never().ok_or(taking);
+        let mut receiving = Arc::clone(self).receive_batch(batch).boxed();
+        let start = move || (&mut receiving).now_or_never().ok_or(receiving);
         let started = if is_large {
             // Millions of small fields would block a runtime thread for seconds.
             let started = self.budget.cpu.spawn(start, |_| true).await;

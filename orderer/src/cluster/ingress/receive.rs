@@ -10,7 +10,7 @@ use futures::FutureExt as _;
 use logging::Excerpt;
 use protos::{ChannelId, ConfigSeq, ConsenterId, Envelope};
 
-use super::{REFUSAL_LOG_INTERVAL, Stream};
+use super::{Protocol, REFUSAL_LOG_INTERVAL, Stream};
 use crate::cluster::counters::RefusalReason;
 use crate::cluster::directory::CallerKey;
 use crate::cluster::refusal::Refusal;
@@ -23,11 +23,11 @@ const CONFIG_POLL_INTERVAL: Duration = Duration::from_millis(20);
 
 impl Stream {
     /// Forwards a batch. A missing leader is reported only after the last message.
-    pub(super) async fn take_all(self: Arc<Self>, batch: Vec<Bytes>) -> Result<(), Refusal> {
+    pub(super) async fn receive_batch(self: Arc<Self>, batch: Vec<Bytes>) -> Result<(), Refusal> {
         let mut leaderless = Ok(());
         let mut batch = batch.into_iter();
         while let Some(message) = batch.next() {
-            match self.take(message).await {
+            match self.receive(message).await {
                 Ok(()) => {}
                 Err(refusal) if refusal.reason == RefusalReason::NoLeader => leaderless = Err(refusal),
                 Err(mut refusal) => {
@@ -41,10 +41,12 @@ impl Stream {
         leaderless
     }
 
-    async fn take(&self, message: Bytes) -> Result<(), Refusal> {
-        let (name, message) = match &self.channel {
-            None => message::decode(message),
-            Some(channel) => message::decode_node(message).map(|message| (channel.clone(), message)),
+    async fn receive(&self, message: Bytes) -> Result<(), Refusal> {
+        let (name, message) = match &self.protocol {
+            Protocol::Raft => message::decode(message),
+            Protocol::Bft { channel } => {
+                message::decode_node(message).map(|message| (channel.clone(), message))
+            }
         }
         .map_err(|error| Refusal::undecodable(&error))?;
         let directory = &self.step.cluster.directory;
@@ -55,7 +57,7 @@ impl Stream {
             return Err(self.not_authorized(RefusalReason::UnknownChannel, &name));
         };
         // On BFT channels, the sender retains the envelope until it is in a block.
-        let is_only_copy = message.is_forgotten() && self.channel.is_none();
+        let is_only_copy = self.protocol == Protocol::Raft && message.is_unmarked_envelope();
         let mut delivery = pin!(self.deliver(&*chain, &channel, from, message));
         let delivered = match delivery.as_mut().now_or_never() {
             Some(delivered) => delivered,
@@ -90,7 +92,7 @@ impl Stream {
             let Some(mark) = mark else { return Ok(()) };
             message = ClusterMessage::placeholder(*mark);
         }
-        if message.is_forgotten() {
+        if message.is_unmarked_envelope() {
             return chain.receive_when_room(from, message).await;
         }
         match chain.receive(from, message) {
@@ -116,7 +118,7 @@ impl Stream {
                 checked => return Ok(checked.err()),
             };
             // A BFT member states no config, and forwards its envelopes again.
-            if self.channel.is_some() || waited >= CONFIG_TIMEOUT {
+            if self.protocol != Protocol::Raft || waited >= CONFIG_TIMEOUT {
                 let reason = format!("{error}, and this node does not have config {config_seq} yet");
                 return Err(ReceiveError::Bad { reason });
             }

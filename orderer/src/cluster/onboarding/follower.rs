@@ -5,6 +5,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::Duration;
 
+use backoff::Backoff;
 use configtx::Bundle;
 use configtx::bundle::BundleError;
 use consensus::{Requirements, WriteError};
@@ -14,7 +15,6 @@ use parking_lot::Mutex;
 use protos::block::SealError;
 use protos::wire::common::Block;
 use protos::{BlockNumber, Height, SealedBlock};
-use sdk::Backoff;
 use tokio::sync::watch;
 use tokio_util::sync::CancellationToken;
 

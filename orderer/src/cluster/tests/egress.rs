@@ -9,8 +9,8 @@ use consensus::transport::{MessageKind, Peer, SendError};
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use h2::RecvStream;
+use ordain_tls::Authorities;
 use protos::ConsenterId;
-use sdk::tls::Authorities;
 use tokio::net::TcpListener;
 use tokio::sync::mpsc;
 

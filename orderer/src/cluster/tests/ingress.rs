@@ -6,8 +6,8 @@ use bytes::Bytes;
 use consensus::ReceiveError;
 use consensus::transport::{ClusterMessage, MessageKind};
 use http::Request;
+use ordain_tls::{SharedStream, TlsSession};
 use protos::{ConfigSeq, ConsenterId, Envelope};
-use sdk::tls::{SharedStream, TlsSession};
 use tokio_rustls::TlsConnector;
 use tonic::{Code, Status};
 

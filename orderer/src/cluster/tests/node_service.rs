@@ -6,11 +6,11 @@ use std::time::Duration;
 use bytes::Bytes;
 use consensus::transport::{ClusterMessage, MessageKind};
 use consensus::{ReceiveError, Transport};
+use ordain_tls::TlsSession;
 use prost::Message as _;
 use protos::wire::orderer::cluster_node_service_step_request::Payload;
 use protos::wire::orderer::{ClusterNodeServiceStepRequest, NodeAuthRequest};
 use protos::{ConfigSeq, ConsenterId, Envelope};
-use sdk::tls::TlsSession;
 use tonic::{Code, Status};
 
 use super::super::message::Outgoing;

@@ -8,17 +8,17 @@ use std::sync::Arc;
 use std::time::Duration;
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
 use consensus::transport::{ClusterMessage, Peer, Transport};
 use consensus::{
     Chain, ChainFailure, ChainStatus, Ended, EnqueueError, MemberIdentity, Phase, ReceiveError, Submission,
     Tickets,
 };
 use futures::future::BoxFuture;
+use identity::SigningIdentity;
+use ordain_tls::authorities::OrganisationCas;
 use parking_lot::Mutex;
 use protos::wire::common::Status;
 use protos::{ChannelId, ConsenterId};
-use sdk::tls::authorities::OrganisationCas;
 use tokio::sync::{mpsc, watch};
 use tokio::task::JoinHandle;
 use tokio_util::sync::CancellationToken;

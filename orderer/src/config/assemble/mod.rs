@@ -9,7 +9,7 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use ::settings::{Assembly, Problem, Values};
-use sdk::pkcs11::Pkcs11Config;
+use hsm::Pkcs11Config;
 
 use super::{
     Acknowledge, Admin, ArchiveLocation, Authentication, Bccsp, ChannelParticipation, Config, Debug,

@@ -1,8 +1,8 @@
 //! Adds metadata and this node's signature to a block (`docs/spec/rules.md` §2), and serializes it once.
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
 use consensus::ConsenterMetadata;
+use identity::SigningIdentity;
 use protos::block::{self, SealError};
 use protos::wire::common::{Block, MetadataSignature};
 use protos::{BlockNumber, SealedBlock};

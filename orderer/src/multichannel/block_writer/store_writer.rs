@@ -7,9 +7,9 @@ use configtx::Bundle;
 use consensus::{ConsenterMetadata, WriteError};
 use ledger::{AppendError, BlockStore, SyncError};
 use protos::block::{SealError, header_hash};
+use protos::status::IDENTITY_REFUSED;
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, SealedBlock};
-use sdk::participation::IDENTITY_REFUSED;
 use tokio::sync::oneshot;
 
 use super::sealing::UnsignedBlock;

@@ -1,8 +1,8 @@
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 
-use configtx::identity::{Certificate, ExternalKey, SignError, SigningIdentity};
 use consensus::ConsenterMetadata;
+use identity::{Certificate, ExternalKey, SignError, SigningIdentity};
 use ledger::disk::{Fault, SimDisk};
 use ledger::index::MemoryIndex;
 use ledger::{BlockReader, LedgerFactory, LedgerOptions};

@@ -21,9 +21,9 @@ use consensus::{Chain, Member};
 use input::advice::NEXT;
 use ledger::{BlockReader, BlockStore};
 use parking_lot::Mutex;
+use protos::status::IDENTITY_REFUSED;
 use protos::status::{CHAIN_NOT_STARTED, NOT_SERVED};
 use protos::{ChannelId, Height};
-use sdk::participation::IDENTITY_REFUSED;
 
 use super::LOGGER;
 use super::channel_ledger::ChannelLedger;

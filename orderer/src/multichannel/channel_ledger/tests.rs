@@ -2,8 +2,8 @@
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
-use configtx::identity::SigningIdentity;
 use consensus::{ConsenterSupport as _, Keys as _, Member, MemberIdentity, Members, Revalidate as _};
+use identity::SigningIdentity;
 use ledger::disk::SimDisk;
 use ledger::index::MemoryIndex;
 use ledger::{LedgerFactory, LedgerOptions};

@@ -4,8 +4,8 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::{AnyIdentity, BatchVerifier};
 use consensus::Chain;
+use identity::{AnyIdentity, BatchVerifier};
 use logging::Excerpt;
 use protos::ChannelId;
 use protos::envelope::Opened;

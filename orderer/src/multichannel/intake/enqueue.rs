@@ -3,8 +3,8 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant, SystemTime};
 
-use configtx::identity::{SignError, SigningIdentity};
 use consensus::{Chain, EnqueueError, Submission, Tickets};
+use identity::{SignError, SigningIdentity};
 use protos::ChannelId;
 use protos::status::INTAKE_PAUSED;
 use protos::wire::common::{HeaderType, Status};

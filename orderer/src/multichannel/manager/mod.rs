@@ -25,13 +25,13 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
-use configtx::identity::BatchVerifier;
 use consensus::Chain;
 use futures::future::join_all;
+use identity::BatchVerifier;
 use ledger::{LedgerFactory, Recovery, RemoveError as LedgerRemoveError, TornTail};
+use ordain_tls::authorities::OrganisationCas;
 use parking_lot::Mutex as SyncMutex;
 use protos::ChannelId;
-use sdk::tls::authorities::OrganisationCas;
 use tokio::sync::Mutex;
 
 use super::LOGGER;
@@ -158,7 +158,7 @@ impl Manager {
             .values()
             .filter_map(|channel| Some(channel.view()?.rules()))
             .collect();
-        OrganisationCas::from_channels(rules.iter().map(|rules| &**rules.bundle()))
+        OrganisationCas::from_channels(rules.iter().map(|rules| rules.bundle().named_msps()))
     }
 
     /// Refuses every envelope from now on with `SERVICE_UNAVAILABLE`.

@@ -4,11 +4,11 @@
 use std::sync::Arc;
 use std::time::{Duration, Instant};
 
+use backoff::Backoff;
 use ledger::Segment;
 use ledger::archive::{ArchiveError, BlockRanges, ChannelArchive, NoArchive};
 use protos::{BlockNumber, Height};
 use rand::seq::SliceRandom as _;
-use sdk::Backoff;
 
 use super::pruning::WAIT_MAX;
 use super::{PruneError, Pruning};

@@ -3,11 +3,11 @@
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use backoff::Backoff;
 use ledger::Segment;
 use ledger::archive::ArchiveError;
 use protos::ChannelId;
 use rand::seq::SliceRandom as _;
-use sdk::Backoff;
 
 use super::ChannelRetention;
 use crate::multichannel::Manager;

@@ -4,9 +4,9 @@ use std::collections::{HashMap, HashSet};
 use std::sync::{Arc, Weak};
 use std::time::{Duration, Instant};
 
+use backoff::Backoff;
 use ledger::archive::AuditError;
 use protos::{BlockNumber, ChannelId};
-use sdk::Backoff;
 use supervisor::Task;
 use tokio::runtime::Handle;
 

@@ -7,9 +7,9 @@
 use std::sync::atomic::{AtomicU32, Ordering};
 
 use configtx::Bundle;
-use configtx::identity::{AnyIdentity, IdentityCache};
 use configtx::keys;
 use configtx::policy::PolicyError;
+use identity::{AnyIdentity, IdentityCache};
 
 use crate::processor::ProcessError;
 

@@ -8,12 +8,12 @@ use std::sync::Weak;
 use std::time::SystemTime;
 
 use futures::future::join_all;
+use ordain_tls::ClientTls;
+use ordain_tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
 use parking_lot::Mutex;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
-use sdk::Target;
-use sdk::tls::ClientTls;
-use sdk::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
+use sdk::connection::Target;
 
 use crate::multichannel::Manager;
 use crate::tls::OwnPair;

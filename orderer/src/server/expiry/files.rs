@@ -4,7 +4,7 @@
 use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 
-use sdk::tls::expiry::{self, ExpiringCertificate, Role};
+use ordain_tls::expiry::{self, ExpiringCertificate, Role};
 
 use crate::config::{Config, ServerTls};
 use crate::server::local_msp;

@@ -5,7 +5,7 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 
 use configtx::Bundle;
-use sdk::tls::expiry::{ExpiringCertificate, Role, in_configs};
+use ordain_tls::expiry::{ExpiringCertificate, Role, in_configs};
 
 use super::consenters::PresentedCertificates;
 use super::files;
@@ -74,7 +74,9 @@ impl LoadedCertificates {
         }
         all.extend(cluster.certificates());
         all.extend(files::in_local_msp(&self.config));
-        all.extend(in_configs(configs(&manager).iter().map(|config| &**config)));
+        all.extend(in_configs(
+            configs(&manager).iter().map(|config| config.named_msps()),
+        ));
         all.extend(self.presented.list(&manager));
         without_duplicates(all)
     }

@@ -18,7 +18,7 @@ mod loaded;
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, Role};
+use ordain_tls::expiry::{ExpiringCertificate, ExpiryWarnings, Role};
 use supervisor::Task;
 
 use crate::LOGGER;

@@ -7,8 +7,8 @@ use std::path::PathBuf;
 use std::sync::{Arc, OnceLock, Weak};
 use std::time::{Duration, Instant, SystemTime};
 
-use sdk::readiness::Disk;
-use sdk::tls::expiry::{ExpiringCertificate, Role};
+use node_api::readiness::Disk;
+use ordain_tls::expiry::{ExpiringCertificate, Role};
 use settings::CertificatePair;
 
 use super::lags::Lags;

@@ -5,7 +5,7 @@ use std::collections::BTreeMap;
 use axum::http::StatusCode;
 use axum::response::Response;
 use http_server::operations::reply::{json, now};
-use sdk::readiness::{ChannelReadiness, NodeState, Readiness, ReasonCode};
+use node_api::readiness::{ChannelReadiness, NodeState, Readiness, ReasonCode};
 use serde::Serialize;
 
 use super::readiness::{Certificate, ChannelReport, Report};

@@ -5,9 +5,9 @@ use std::time::{Duration, Instant};
 use bytes::Bytes;
 use protos::{BlockNumber, ChannelId};
 use sdk::broadcast::{self, Acknowledge, BroadcastError, BroadcastOptions};
+use sdk::connection::{Connection, Target};
 use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use sdk::envelope::EnvelopeSigner;
-use sdk::{Connection, Target};
 use tonic_health::pb::HealthCheckRequest;
 use tonic_health::pb::health_client::HealthClient;
 

@@ -6,11 +6,11 @@ use std::sync::Arc;
 use std::time::{Instant, SystemTime};
 
 use client::diagnostics::{Code, Finding};
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use ledger::factory::INDEX;
 use logging::format::Format;
 use logging::spec::Spec;
-use sdk::tls::expiry::ExpiryWarnings;
+use ordain_tls::expiry::ExpiryWarnings;
 
 use super::archive;
 use super::names;
@@ -133,7 +133,7 @@ fn identity(config: &Config) -> Vec<Finding> {
             .map(|token| signature(&identity, &token.label)),
     );
     if let Some(token) = &general.bccsp.pkcs11
-        && let Err(error) = sdk::pkcs11::check_label(token)
+        && let Err(error) = hsm::check_label(token)
     {
         findings.push(warning(
             Code::HsmFailing,
@@ -280,15 +280,15 @@ fn folders(config: &Config) -> Vec<Finding> {
             .iter()
             .filter_map(|folder| resources::unusable("FileLedger.Location", folder)),
     );
-    let is_converted = config
+    let changes_owner = config
         .fabric
         .as_ref()
-        .is_some_and(|fabric| fabric.conversion.is_some());
+        .is_some_and(|fabric| fabric.direction.is_some());
     match foreign::refuse(config) {
-        Err(ForeignError::Data(_)) if is_converted => findings.push(ok(
+        Err(ForeignError::Data(_)) if changes_owner => findings.push(ok(
             "Fabric owns the volume; check its channels with orderer ledger take-over --dry-run",
         )),
-        Err(ForeignError::Empty(_)) if is_converted => {}
+        Err(ForeignError::Empty(_)) if changes_owner => {}
         Err(error) => findings.push(problem(Code::ForeignData, error.to_string())),
         Ok(()) => {}
     }

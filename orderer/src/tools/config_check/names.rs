@@ -4,7 +4,7 @@
 use std::path::Path;
 
 use client::diagnostics::{Code, Finding};
-use sdk::tls::names::hosts;
+use ordain_tls::names::hosts;
 
 use super::report::warning;
 use crate::config::Config;

@@ -6,7 +6,7 @@ use client::diagnostics::{Code, Finding};
 
 use super::report::problem;
 use super::resources::{are_on_different_mounts, is_in_use, unusable};
-use crate::config::fabric_volume::Conversion;
+use crate::config::fabric_volume::Direction;
 use crate::config::{Config, Origin};
 use crate::server::ownership::Owner;
 
@@ -14,7 +14,7 @@ const ADMIN_ADDRESS: &str = "Admin.ListenAddress";
 
 pub(super) fn problems(config: &Config) -> Vec<Finding> {
     let Some(fabric) = config.fabric.as_ref().filter(|fabric| {
-        fabric.conversion == Some(Conversion::TakeOver) && matches!(fabric.owner(), Ok(Owner::Fabric))
+        fabric.direction == Some(Direction::TakeOver) && matches!(fabric.owner(), Ok(Owner::Fabric))
     }) else {
         return Vec::new();
     };
@@ -26,7 +26,7 @@ pub(super) fn problems(config: &Config) -> Vec<Finding> {
     problems.chain(default_admin_port(config)).collect()
 }
 
-/// Returns the folders that a conversion moves or deletes, or moves the fence into. Each must be on the mount of the
+/// Returns the folders that a takeover moves or deletes, or moves the fence into. Each must be on the mount of the
 /// second path.
 fn moved_folders(location: &Path, own: &Path) -> Vec<(PathBuf, PathBuf)> {
     let (chains, pending) = (location.join("chains"), location.join("pendingops"));

@@ -9,17 +9,18 @@ use client::diagnostics::{self, Code, Finding, channel, nodes};
 use client::status::NodeStatus;
 use configtx::Bundle;
 use configtx::block_verify::accepts_signer;
-use configtx::identity::Certificate;
 use consensus::{ConsenterMetadata, Member, consenters};
+use identity::Certificate;
+use node_api::participation::Relation;
+use node_api::readiness::{Reason, ReasonCode};
+use ordain_tls::{ClientCertificate, ClientTls, holds_for};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::Block;
 use rustls::pki_types::CertificateDer;
 use rustls::pki_types::pem::PemObject as _;
 use sdk::Address;
-use sdk::participation::{AdminClient, AdminError, BlockChoice, Relation};
-use sdk::readiness::{Reason, ReasonCode};
-use sdk::tls::{ClientCertificate, ClientTls, holds_for};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use tokio::time::timeout;
 
 use super::{enrolment, running};
@@ -49,7 +50,7 @@ pub(super) enum AccessError {
     #[error(transparent)]
     TlsFile(#[from] TlsError),
     #[error(transparent)]
-    Tls(#[from] sdk::tls::TlsError),
+    Tls(#[from] ordain_tls::TlsError),
     #[error(transparent)]
     Admin(#[from] AdminError),
     #[error("no response within {RESPONSE_TIMEOUT:?}")]

@@ -6,7 +6,7 @@ use configtx::consensus_metadata::BFT;
 use protos::ChannelId;
 
 use super::folder::FolderArguments;
-use super::stopped_node::StoppedNode;
+use super::folder::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
 A node votes only when it runs from its original data directory. If the directory is a copy (cp, rsync, tar, a restored backup), \

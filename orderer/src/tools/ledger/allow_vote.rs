@@ -5,7 +5,7 @@ use configtx::consensus_metadata::ETCDRAFT;
 use protos::ChannelId;
 
 use super::folder::FolderArguments;
-use super::stopped_node::StoppedNode;
+use super::folder::stopped_node::StoppedNode;
 
 pub(super) const AFTER_HELP: &str = "\
 A Raft member without its log does not vote, because it could help to elect a leader that lacks committed blocks. This \

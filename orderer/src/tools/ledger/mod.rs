@@ -9,53 +9,28 @@
 //!
 //! | module | contents |
 //! |---|---|
-//! | `folder` | locates the data folder and detects a running node |
-//! | `durable_reader` | reads a channel's folder; only durable blocks while a node is writing |
-//! | `sequence` | sequential checks of a chain, tracking the current config |
-//! | `pipeline` | order-independent checks, on all CPUs |
-//! | `verify`, `witnesses` | `orderer ledger verify`; cross-checks with the index and the raft log |
-//! | `problem` | findings, as text and JSON |
-//! | `records` | reads a portable copy |
-//! | `replaced` | checks that an export extends the file that it replaces |
-//! | `overlap` | skips blocks that are duplicated across copies |
-//! | `export`, `import` | the `export` and `import` commands |
-//! | `origin` | the source of an import, and the configs that it may end with |
-//! | `staging` | stages a chain during import |
-//! | `members` | this node's membership in a channel, and its initial Raft log |
-//! | `fabric` | `import --fabric`: channels of a Fabric orderer |
-//! | `conversion` | `take-over` and `hand-back`: a Fabric orderer's volume, with its consensus logs |
-//! | `fabric_data` | the channels in a Fabric data directory, and the resumption of their copy |
+//! | `verify`, `export`, `import` | the commands of the same names |
+//! | `takeover` | `take-over` and `hand-back`: a Fabric orderer's volume, with its consensus logs |
 //! | `accept_copy` | accepts a data folder that was moved or restored, or has lost BFT logs |
 //! | `allow_vote` | lets a Raft member vote without its log |
 //! | `force_recovery` | replaces the consenters of a Raft channel that has lost its majority |
-//! | `stopped_node` | the ledgers and logs that these three commands change |
+//! | `folder` | locates and reads the data folder, and detects a running node |
+//! | `sequence` | checks a chain, tracking the current config |
+//! | `records` | reads a portable copy |
 //!
 //! Invariants: verify and export never write to the data folder. A channel is imported completely, with every block
 //! verified, or not at all.
 
 mod accept_copy;
 mod allow_vote;
-mod archived;
-pub(crate) mod conversion;
-mod durable_reader;
 mod export;
-mod fabric;
-mod fabric_data;
 mod folder;
 mod force_recovery;
 mod import;
-mod members;
-mod origin;
-mod overlap;
-mod pipeline;
-mod problem;
 mod records;
-mod replaced;
 mod sequence;
-mod staging;
-mod stopped_node;
+pub(crate) mod takeover;
 mod verify;
-mod witnesses;
 
 use std::fmt::Display;
 use std::process::ExitCode;
@@ -99,9 +74,9 @@ enum Action {
     #[command(after_long_help = import::AFTER_HELP)]
     Import(import::Arguments),
     /// Take over the volume of a Fabric orderer in place, as the same member
-    TakeOver(conversion::TakeOverArguments),
+    TakeOver(takeover::TakeOverArguments),
     /// Return a volume that was taken over to Fabric
-    HandBack(conversion::HandBackArguments),
+    HandBack(takeover::HandBackArguments),
     /// Let a node vote again after its data directory was moved or restored, or its BFT log was lost
     #[command(after_long_help = accept_copy::AFTER_HELP)]
     AcceptCopy(accept_copy::Arguments),

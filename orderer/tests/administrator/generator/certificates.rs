@@ -1,6 +1,6 @@
 //! Certificates and revocation lists that the owner of a CA key can make.
 
-use configtx::identity::{Certificate, SigningIdentity};
+use identity::{Certificate, SigningIdentity};
 use protos::der::{BIT_STRING, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE, encode, encode_unsigned};
 
 /// Positions of the fields in the signed part of a certificate (RFC 5280 §4.1).

@@ -1,6 +1,6 @@
 //! Changes the contents of certificates and revocation lists, and signs them again.
 
-use configtx::identity::{Signer, SigningIdentity};
+use identity::{Signer, SigningIdentity};
 use protos::der::{BIT_STRING, OBJECT_IDENTIFIER, OCTET_STRING, Reader, SEQUENCE, encode, encode_unsigned};
 use rand::RngExt as _;
 use rand::rngs::StdRng;

@@ -14,7 +14,7 @@ use bytes::Bytes;
 use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
 use configtx::compute_update::compute_update;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::limits::Field;
 use protos::wire::common::{Config, ConfigGroup};

@@ -2,7 +2,7 @@
 
 use std::fmt;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::limits::Field;
 use rand::RngExt as _;
 use rand::rngs::StdRng;

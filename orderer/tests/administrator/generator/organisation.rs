@@ -4,7 +4,7 @@ use std::fs::read_to_string;
 use std::path::Path;
 
 use client::crypto::{OrgKind, OrgPaths};
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use sdk::msp_folder::signing_identity;
 
 use super::Issuer;

@@ -1,6 +1,6 @@
 //! Verification of client certificates (`docs/spec/dropin.md` §1.2).
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use ordain_tls::{Authorities, SignatureVerifier};
 use rustls::client::danger::HandshakeSignatureValid;
 use rustls::pki_types::{CertificateDer, UnixTime};

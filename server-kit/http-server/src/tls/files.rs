@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use configtx::identity::{KeyError, Signer};
+use identity::{KeyError, Signer};
 use rustls::pki_types::pem::PemObject;
 use rustls::pki_types::{CertificateDer, PrivateKeyDer};
 

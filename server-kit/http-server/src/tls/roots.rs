@@ -2,7 +2,7 @@
 
 use std::path::PathBuf;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use ordain_tls::Authorities;
 use ordain_tls::authorities::{OrganisationCas, check_authority};
 use ordain_tls::expiry::{self, ExpiringCertificate};

@@ -12,7 +12,7 @@
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
 
-use configtx::identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError, Usage};
+use identity::{Certificate, ChainError, TlsAuthorities, TlsCertificateError, Usage};
 use rustls::client::verify_server_cert_signed_by_trust_anchor;
 use rustls::crypto::{CryptoProvider, aws_lc_rs};
 use rustls::pki_types::{CertificateDer, UnixTime};

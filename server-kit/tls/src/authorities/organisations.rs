@@ -7,8 +7,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::Bundle;
-use configtx::identity::Usage;
+use identity::{MspManager, Usage};
 use rustls::pki_types::{CertificateDer, UnixTime};
 use sha2::{Digest as _, Sha256};
 
@@ -46,15 +45,15 @@ impl OrganisationCas {
     }
 
     /// Names the organisations of one channel by their MSP IDs.
-    pub fn from_config(config: &Bundle) -> Self {
-        Self::new(listed(config))
+    pub fn from_msps(msps: &MspManager) -> Self {
+        Self::new(listed(msps))
     }
 
     /// Names each organisation by channel and MSP ID, because an MSP ID may have different owners in two channels.
-    pub fn from_channels<'a>(configs: impl IntoIterator<Item = &'a Bundle>) -> Self {
-        Self::new(configs.into_iter().flat_map(|config| {
-            let (msp_ids, cas): (Vec<_>, Vec<_>) = listed(config).unzip();
-            let name = move |msp_id| format!("{}/{msp_id}", config.channel_id());
+    pub fn from_channels<'a>(channels: impl IntoIterator<Item = (&'a str, &'a MspManager)>) -> Self {
+        Self::new(channels.into_iter().flat_map(|(channel, msps)| {
+            let (msp_ids, cas): (Vec<_>, Vec<_>) = listed(msps).unzip();
+            let name = move |msp_id| format!("{channel}/{msp_id}");
             msp_ids.into_iter().map(name).zip(limit_namesakes(&cas))
         }))
     }
@@ -133,7 +132,7 @@ pub(super) fn limit_namesakes(organisations: &[Vec<Bytes>]) -> Vec<Vec<Bytes>> {
     kept
 }
 
-fn listed(config: &Bundle) -> impl Iterator<Item = (String, Vec<Bytes>)> {
-    let msps = config.msps().msps();
-    msps.map(|msp| (msp.name().to_owned(), msp.tls_authorities().cloned().collect()))
+fn listed(msps: &MspManager) -> impl Iterator<Item = (String, Vec<Bytes>)> {
+    msps.msps()
+        .map(|msp| (msp.name().to_owned(), msp.tls_authorities().cloned().collect()))
 }

@@ -6,8 +6,7 @@ mod warnings;
 use std::collections::{BTreeMap, HashSet};
 use std::time::{Duration, SystemTime};
 
-use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::{Certificate, MspManager};
 
 pub use certificate::{ExpiringCertificate, Role};
 pub use warnings::ExpiryWarnings;
@@ -16,11 +15,13 @@ pub use warnings::ExpiryWarnings;
 pub const WARNING_TIME: Duration = Duration::from_hours(30 * 24);
 
 /// Lists the CAs and administrators of all organisations. A certificate that several channels share is listed once.
-pub fn in_configs<'a>(configs: impl IntoIterator<Item = &'a Bundle>) -> Vec<ExpiringCertificate> {
+pub fn in_configs<'a>(
+    channels: impl IntoIterator<Item = (&'a str, &'a MspManager)>,
+) -> Vec<ExpiringCertificate> {
     let (mut seen, mut listed) = (HashSet::new(), Vec::new());
-    for config in configs {
-        for msp in config.msps().msps() {
-            let location = format!("of {} on channel {}", msp.name(), config.channel_id());
+    for (channel, msps) in channels {
+        for msp in msps.msps() {
+            let location = format!("of {} on channel {channel}", msp.name());
             let all: Vec<&Certificate> = msp.all_cas().map(|ca| &**ca).collect();
             let cas = all.iter().filter(|ca| !all.iter().any(|other| renews(other, ca)));
             let cas = cas.map(|ca| (Role::ChannelAuthority, ca.der()));

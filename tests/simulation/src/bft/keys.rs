@@ -3,8 +3,8 @@
 use std::sync::OnceLock;
 
 use bytes::Bytes;
-use configtx::identity::Certificate;
-use configtx::identity::key::Signer;
+use identity::Certificate;
+use identity::key::Signer;
 use protos::der::Reader;
 
 use super::NODES;

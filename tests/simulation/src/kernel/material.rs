@@ -13,7 +13,7 @@ use client::genesis::{BatchSpec, ConsensusSpec, GenesisOrg, GenesisSpec};
 use client::msp_folder;
 use configtx::compute_update::compute_update;
 use configtx::genesis::Profile;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use protos::ChannelId;
 use protos::wire::common::{Config, HeaderType};
 use sdk::Address;

@@ -6,10 +6,10 @@ use std::sync::atomic::{AtomicU64, Ordering};
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
-use configtx::identity::SigningIdentity;
 use configtx::{Bundle, Severity, validator};
 use consensus::raft::core::ActiveConfig;
 use consensus::{Members, Revalidate, RevalidateError};
+use identity::SigningIdentity;
 use orderer::cluster::catchup::endpoints;
 use orderer::processor::{self, ProcessError, Proposer, Rules, ValidEnvelope, Verdict, config_update};
 use protos::block::{Hash, header_hash};

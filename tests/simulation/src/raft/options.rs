@@ -3,9 +3,9 @@
 
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
 use configtx::genesis::{Consensus, genesis_block};
 use consensus::raft::Limits;
+use protos::duration::GoDuration;
 use protos::wire::common::Block;
 use protos::wire::etcdraft::{self, ConfigMetadata, Consenter};
 use protos::wire::orderer::BatchSize;

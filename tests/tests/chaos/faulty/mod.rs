@@ -29,7 +29,7 @@ use std::sync::{Arc, Mutex};
 use std::time::Duration;
 
 use client::msp_folder;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use protos::ChannelId;
 use rand::SeedableRng as _;
 use rand::rngs::StdRng;

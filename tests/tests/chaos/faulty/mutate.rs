@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use prost_reflect::{FieldDescriptor, Kind, MessageDescriptor};
 use protos::envelope::Opened;
 use rand::RngExt as _;

@@ -12,8 +12,8 @@ use client::msp_folder;
 use configtx::block_verify::verify_block;
 use configtx::compute_update::compute_update;
 use configtx::encode::encode_config_update;
-use configtx::identity::SigningIdentity;
 use configtx::{Bundle, validator};
+use identity::SigningIdentity;
 use prost::Message;
 use protos::wire::common::{
     Block, Config, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, ConfigValue, HeaderType,

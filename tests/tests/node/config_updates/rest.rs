@@ -31,7 +31,7 @@ async fn until_batch(field: &Field, messages: u32) {
         .expect("the update is ordered");
 }
 
-fn refused(outcome: Result<sdk::participation::ChannelInfo, AdminError>) -> (u16, String) {
+fn refused(outcome: Result<node_api::participation::ChannelInfo, AdminError>) -> (u16, String) {
     match outcome {
         Err(AdminError::Refused { status, reason }) => (status, reason),
         other => panic!("expected a refusal, not {other:?}"),

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate};
 
 use super::field::Org;

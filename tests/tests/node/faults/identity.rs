@@ -5,10 +5,11 @@ use std::path::Path;
 
 use bytes::Bytes;
 use prost::Message as _;
+use protos::status::IDENTITY_REFUSED;
 use protos::wire::common::{Block, Status};
 use sdk::deliver::{Position, Seek};
 use sdk::envelope::EnvelopeSigner;
-use sdk::participation::{AdminError, IDENTITY_REFUSED};
+use sdk::participation::AdminError;
 use tests::fixture::bystander::Bystander;
 use tests::fixture::command::ordain;
 use tests::fixture::network::{ChannelSpec, Network, NetworkSpec};

@@ -1,7 +1,7 @@
 //! Organisations whose CAs have different key types.
 
 use client::genesis::{Member, MemberNode};
-use configtx::identity::{Certificate, SigningIdentity};
+use identity::{Certificate, SigningIdentity};
 use protos::wire::common::Consenter;
 use rcgen::{
     BasicConstraints, CertificateParams, CertifiedIssuer, DnType, IsCa, KeyPair, SignatureAlgorithm,

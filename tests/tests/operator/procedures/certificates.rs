@@ -2,7 +2,7 @@
 
 use std::path::Path;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use rand::RngExt as _;
 
 use super::Procedure;

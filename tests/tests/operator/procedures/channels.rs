@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 use std::fs;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use rand::RngExt as _;
 use tests::fixture::recorder::Recorder;
 

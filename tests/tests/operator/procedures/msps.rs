@@ -4,7 +4,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use prost::Message as _;
 use protos::wire::common::Block;
 use protos::wire::msp::SerializedIdentity;

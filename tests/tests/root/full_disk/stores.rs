@@ -59,7 +59,7 @@ impl Store {
             Self::Log => until("a failed log write", TIMEOUT, || has_logged(LOG_FULL)).await,
             Self::Ledger => until("a failed block write", TIMEOUT, || has_logged(PAUSED)).await,
             Self::Archive => {
-                let has_failed = |retention: &sdk::participation::Retention| retention.trouble.is_some();
+                let has_failed = |retention: &node_api::participation::Retention| retention.trouble.is_some();
                 cluster.until_retention(node, "a failed copy", has_failed).await;
             }
         }

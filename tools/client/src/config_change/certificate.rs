@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use jiff::Timestamp;
 use prost::Message as _;
 use protos::wire::msp::SerializedIdentity;

@@ -1,6 +1,6 @@
 //! Formats policies in the syntax that operators write. This is the inverse of [`configtx::policy_rule`].
 
-use configtx::decode::decode;
+use protos::decode::decode;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType;

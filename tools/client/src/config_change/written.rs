@@ -1,8 +1,8 @@
 //! Describes an update without the config that it changes.
 
-use configtx::decode::decode;
 use configtx::keys;
 use configtx::tree::{Content, Element, Key, ROOT, Tree};
+use protos::decode::decode;
 use protos::wire::common::{ConfigGroup, Policy};
 
 use super::{Change, Detail, compare_groups, facts, policy_text};

@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
-use configtx::duration::GoDuration;
 use configtx::keys;
+use protos::duration::GoDuration;
 use protos::wire::common::Config;
 use protos::wire::orderer::{BatchSize, BatchTimeout};
 

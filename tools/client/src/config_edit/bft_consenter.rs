@@ -5,10 +5,10 @@
 
 use bytes::Bytes;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
-use configtx::identity::Certificate;
 use configtx::intake::bft::check_key;
 use configtx::validator::consenters::{Problem, shared_keys};
 use configtx::{bft, keys};
+use identity::Certificate;
 use prost::Message as _;
 use protos::wire::common::{Config, Consenter, Orderers};
 use protos::wire::etcdraft::ConfigMetadata;

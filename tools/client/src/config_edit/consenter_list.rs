@@ -1,7 +1,7 @@
 //! A list of consenters that is being edited. Raft and BFT use different protobuf messages for consenters.
 
 use bytes::Bytes;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::address::host_port;
 use protos::wire::{common, etcdraft};
 use sdk::connection::Address;

@@ -88,7 +88,7 @@ impl<'a> Group<'a> {
 }
 
 pub(super) fn decode<M: Name + Default>(path: &str, bytes: &Bytes) -> Result<M, EditError> {
-    configtx::decode::decode(bytes.clone()).map_err(|source| EditError::Decode {
+    protos::decode::decode(bytes.clone()).map_err(|source| EditError::Decode {
         path: path.to_owned(),
         source,
     })

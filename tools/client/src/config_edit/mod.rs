@@ -212,7 +212,7 @@ pub enum EditError {
         /// Address of the consenter.
         address: String,
         /// The certificate error.
-        source: configtx::identity::CertificateError,
+        source: identity::CertificateError,
     },
     /// The last consenter cannot be removed.
     #[error("{path}: cannot remove the last consenter, {address}")]

@@ -6,8 +6,8 @@
 //! whose entries the remaining lists contain.
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, IDEMIX_MSP};
 use configtx::keys;
+use identity::{Certificate, IDEMIX_MSP};
 use prost::Message as _;
 use protos::wire::common::{Config, ConfigGroup};
 use protos::wire::msp::{FabricMspConfig, IdemixMspConfig, MspConfig};

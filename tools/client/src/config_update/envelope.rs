@@ -7,7 +7,7 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{HashFamily, SignError, SigningIdentity};
+use identity::{HashFamily, SignError, SigningIdentity};
 use prost::Message as _;
 use protos::ChannelId;
 use protos::envelope::{OpenError, Opened};

@@ -2,9 +2,9 @@
 
 use configtx::Bundle;
 use configtx::explain::{Explanation, explain};
-use configtx::identity::AnyIdentity;
 use configtx::policy::PolicyState;
 use configtx::update::{Update, UpdateError};
+use identity::AnyIdentity;
 use protos::wire::common::{Config, ConfigGroup};
 
 use super::UpdateEnvelope;

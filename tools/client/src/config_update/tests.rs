@@ -5,8 +5,8 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use configtx::Bundle;
 use configtx::compute_update::compute_update;
-use configtx::identity::SigningIdentity;
 use configtx::update::Update;
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{

@@ -3,7 +3,7 @@
 use std::collections::BTreeMap;
 
 use ::yaml::typo::nearest;
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 
 use super::setting::{Fault, Setting, ValuePosition};
 

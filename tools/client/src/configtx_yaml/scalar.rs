@@ -4,7 +4,7 @@
 //! environment variables are always strings), and the value is then converted to the key's type (`docs/spec/tools.md`
 //! §2.2).
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 
 /// A scalar before its conversion.
 #[derive(Clone, Copy, Debug)]

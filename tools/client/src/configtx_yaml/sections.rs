@@ -3,7 +3,7 @@
 //! A key that is missing, null, 0 or an empty string takes the default given in its comment; [`configtx::genesis`] sets
 //! most of the defaults. A `u32` value may have a size unit, but a `u64` value may not.
 
-use configtx::duration::GoDuration;
+use protos::duration::GoDuration;
 
 use super::read::{Names, ObsoleteSection, Text, section};
 

@@ -13,10 +13,10 @@ mod tests;
 use std::time::SystemTime;
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::intake::bft::has_derived_policy;
 use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER};
 use configtx::validator::consenters::{self, ConsenterError, Fault, address, entries};
+use identity::Certificate;
 use protos::wire::common::Consenter;
 use sdk::tls::{holds_for, names};
 

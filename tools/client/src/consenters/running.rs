@@ -8,13 +8,14 @@ use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::{Certificate, TlsAuthorities};
 use configtx::keys::BLOCK_VALIDATION_PATH;
 use configtx::policy::PolicyError;
 use configtx::validator::consenters::{
     self, ConsenterError, Problem, address, check_identity, entries, has_same_key, quorum,
 };
 use futures::future::join_all;
+use identity::{Certificate, TlsAuthorities};
+use node_api::participation::keys::KeyStatus;
 use prost::Message as _;
 use protos::block::{SLOT_SIGNATURES, metadata};
 use protos::wire::common::{Consenter, SignatureHeader};
@@ -23,7 +24,6 @@ use protos::{BlockNumber, SealedBlock};
 use sdk::connection::Target;
 use sdk::deliver::{DeliverStream, Position, Resume, Seek};
 use sdk::envelope::EnvelopeSigner;
-use sdk::participation::keys::KeyStatus;
 use sdk::tls::ClientTls;
 use tokio::time::timeout;
 

@@ -3,12 +3,12 @@ use std::path::Path;
 use bytes::Bytes;
 use configtx::bft;
 use configtx::policy_rule::parse_policy;
+use node_api::participation::keys::{self, KeyStatus};
 use prost::Message as _;
 use protos::wire::common::{Block, Config, ConfigUpdate};
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 use sdk::connection::Address;
 use sdk::msp_folder::signing_identity;
-use sdk::participation::keys::{self, KeyStatus};
 
 use super::*;
 use crate::config_edit::EditError;

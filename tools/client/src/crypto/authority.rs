@@ -3,7 +3,7 @@
 use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::der::{INTEGER, OBJECT_IDENTIFIER};
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};
 

@@ -8,7 +8,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::der::INTEGER;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 

@@ -4,7 +4,7 @@ use std::net::IpAddr;
 use std::path::Path;
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use jiff::Timestamp;
 use protos::der::Reader;
 use rustls::pki_types::{CertificateDer, UnixTime};

@@ -4,7 +4,7 @@ use std::collections::BTreeMap;
 use std::path::Path;
 use std::time::SystemTime;
 
-use configtx::identity::{Certificate, KeyAlgorithm, PublicKey};
+use identity::{Certificate, KeyAlgorithm, PublicKey};
 use jiff::Timestamp;
 use x509_parser::prelude::{FromDer as _, X509Certificate};
 

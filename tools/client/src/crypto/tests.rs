@@ -244,9 +244,9 @@ fn duplicate_domain_is_rejected() {
 }
 
 /// Reads a certificate from an organisation's folder.
-fn certificate_of(org: &OrgPaths, file: &str) -> configtx::identity::Certificate {
+fn certificate_of(org: &OrgPaths, file: &str) -> identity::Certificate {
     let pem = std::fs::read(org.root().join(file)).unwrap();
-    configtx::identity::Certificate::from_pem(&pem).unwrap()
+    identity::Certificate::from_pem(&pem).unwrap()
 }
 
 #[test]
@@ -293,12 +293,12 @@ fn renewal_keeps_key_and_names_within_ca_validity() {
         let old = certificate_of(&made[0], file);
         let pem = std::fs::read_to_string(made[0].root().join(file)).unwrap();
         let renewed = renew(root.path(), &pem, now).unwrap();
-        let new = configtx::identity::Certificate::from_pem(renewed.pem.as_bytes()).unwrap();
+        let new = identity::Certificate::from_pem(renewed.pem.as_bytes()).unwrap();
         assert!(new.public_key() == old.public_key());
         assert_eq!(new.organizational_units(), old.organizational_units());
         assert_eq!(new.common_name(), "o2.a.test");
         assert!(new.expires_at() > old.expires_at() && new.expires_at() == renewed.expires_at);
-        let hosts = |certificate: &configtx::identity::Certificate| {
+        let hosts = |certificate: &identity::Certificate| {
             sdk::tls::names::hosts(&rustls::pki_types::CertificateDer::from(
                 certificate.der().to_vec(),
             ))

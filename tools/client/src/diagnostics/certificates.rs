@@ -2,7 +2,7 @@
 
 use std::time::SystemTime;
 
-use sdk::readiness::Certificate;
+use node_api::readiness::Certificate;
 use sdk::tls::expiry::{ExpiringCertificate, ExpiryWarnings, WARNING_TIME};
 
 use super::{Code, Finding, Severity};

@@ -3,17 +3,17 @@
 use std::time::SystemTime;
 
 use configtx::consensus_metadata::{Consenters, consenters_of};
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries, has_same_key, identity_faults};
 use configtx::{Bundle, bft};
 use futures::future::join_all;
+use identity::Certificate;
 use jiff::Timestamp;
+use node_api::readiness::Certificate as NodeCertificate;
 use protos::ChannelId;
 use protos::address::host_port;
 use protos::wire::common::Consenter as BftConsenter;
 use protos::wire::etcdraft::Consenter;
 use sdk::connection::Address;
-use sdk::readiness::Certificate as NodeCertificate;
 use sdk::tls::ClientTls;
 use sdk::tls::expiry::{ExpiringCertificate, Role, WARNING_TIME};
 use sha2::{Digest as _, Sha256};

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sdk::participation::Retention;
+use node_api::participation::Retention;
 
 use super::{Code, Finding};
 use crate::status::ClusterStatus;

@@ -2,7 +2,7 @@
 
 use std::collections::BTreeMap;
 
-use sdk::readiness::{Certificate, NodeState, Reason, ReasonCode};
+use node_api::readiness::{Certificate, NodeState, Reason, ReasonCode};
 
 use super::code::CERTIFICATE_RENEWAL;
 use super::{Code, Finding, Severity};

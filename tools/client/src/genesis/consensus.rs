@@ -226,8 +226,8 @@ mod tests {
     use std::time::Duration;
 
     use configtx::bft::check_options;
-    use configtx::duration::GoDuration;
     use prost::Message as _;
+    use protos::duration::GoDuration;
 
     use super::*;
 

@@ -4,7 +4,7 @@ use std::time::SystemTime;
 
 use configtx::Bundle;
 use configtx::genesis::{Consensus, NONCE_BYTES, Organization, genesis_block};
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::{Block, Consenter};
 use protos::wire::etcdraft;

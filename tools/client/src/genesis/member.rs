@@ -7,8 +7,8 @@ use std::collections::HashSet;
 use bytes::Bytes;
 use configtx::Bundle;
 use configtx::genesis::{GenesisError, Organization, application_org_group, orderer_org_group};
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, check_identity, entries};
+use identity::Certificate;
 use prost::Message as _;
 use protos::wire::common::ConfigGroup;
 use protos::wire::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig};
@@ -146,7 +146,7 @@ impl Member {
         {
             return conflict(format!("the MSP id {}", self.msp_id));
         }
-        let cas = config.msps().msps().flat_map(configtx::identity::Msp::all_cas);
+        let cas = config.msps().msps().flat_map(identity::Msp::all_cas);
         let mut keys: Vec<_> = cas.map(|ca| ca.public_key().clone()).collect();
         for entry in entries(config) {
             let taken = address(&entry);

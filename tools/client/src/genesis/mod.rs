@@ -20,16 +20,16 @@ use std::time::{Duration, SystemTime};
 use std::{fs, io};
 
 use configtx::capability::ChannelCapabilities;
-use configtx::decode::decode;
-use configtx::duration::GoDuration;
 use configtx::genesis::{
     ApplicationProfile, Consensus, GenesisError, OrdererProfile, Organization, Policies, Profile,
     any_of_roles, application_org_group, genesis_block, implicit, orderer_org_group,
 };
-use configtx::identity::MspLevel;
 use configtx::keys;
+use identity::MspLevel;
 use prost::Message as _;
 use protos::ChannelId;
+use protos::decode::decode;
+use protos::duration::GoDuration;
 use protos::wire::common::implicit_meta_policy::Rule;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::{Block, Capabilities, Config, ConfigGroup, Policy};

@@ -1,9 +1,9 @@
 //! The CAs, roles and revocation lists of an X.509 MSP.
 
-use configtx::decode::decode;
-use configtx::identity::{Certificate, Msp, MspLevel};
 use configtx::tree::{Content, Key};
 use configtx::{Bundle, keys};
+use identity::{Certificate, Msp, MspLevel};
+use protos::decode::decode;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::msp::{FabricMspConfig, FabricOuIdentifier, MspConfig};
 use x509_parser::prelude::{FromDer as _, ParsedExtension, X509Certificate, X509Extension};

@@ -4,9 +4,9 @@ use std::collections::BTreeSet;
 use std::sync::Arc;
 
 use bytes::Bytes;
-use configtx::identity::{BrokenRule, Identity, IdentityError, Msp, MspLevel};
 use configtx::update::Update;
 use configtx::{Bundle, keys};
+use identity::{BrokenRule, Identity, IdentityError, Msp, MspLevel};
 use prost::Message as _;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType as Role;

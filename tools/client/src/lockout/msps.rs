@@ -1,10 +1,10 @@
 //! Changes to an MSP that affect all identities of a CA, including those that the caller does not know.
 
-use configtx::decode::decode;
-use configtx::identity::{Certificate, IDEMIX_MSP, MspLevel};
 use configtx::tree::Key;
 use configtx::{Bundle, keys};
+use identity::{Certificate, IDEMIX_MSP, MspLevel};
 use jiff::Timestamp;
+use protos::decode::decode;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::msp::IdemixMspConfig;
 

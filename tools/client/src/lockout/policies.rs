@@ -4,12 +4,12 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 
-use configtx::decode::decode;
 use configtx::keys::{BLOCK_VALIDATION_PATH, ORDERER_READERS_PATH, ORDERER_WRITERS_PATH};
 use configtx::policy::{PolicyState, Requirement};
 use configtx::tree::{Content, Key, Kind};
 use configtx::update::Change;
 use configtx::{Bundle, maintenance};
+use protos::decode::decode;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::signature_policy::Type;

@@ -2,7 +2,7 @@
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::ListFault;
+use identity::ListFault;
 
 use super::{Definition, Impact};
 use crate::config_change::facts::plain;

@@ -6,7 +6,7 @@ mod revocations;
 use std::path::Path;
 
 use bytes::Bytes;
-use configtx::identity::IDEMIX_MSP;
+use identity::IDEMIX_MSP;
 use prost::Message as _;
 use protos::wire::msp::{FabricCryptoConfig, FabricMspConfig, IdemixMspConfig, MspConfig};
 

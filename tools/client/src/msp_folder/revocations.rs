@@ -1,7 +1,7 @@
 //! Brings an MSP's settings into the form in which nodes apply all its revocations.
 
 use bytes::Bytes;
-use configtx::identity::{Certificate, Msp, MspLevel};
+use identity::{Certificate, Msp, MspLevel};
 use prost::Message as _;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 

@@ -14,9 +14,9 @@ mod placeholder;
 mod tests;
 
 use configtx::Bundle;
-use configtx::identity::{Certificate, Msp};
 use configtx::policy::Requirement;
 use configtx::validator::consenters::{address, entries, quorum};
+use identity::{Certificate, Msp};
 use protos::wire::common::{Config, Consenter};
 use sdk::Address;
 

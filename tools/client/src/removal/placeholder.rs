@@ -4,9 +4,9 @@
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::address;
 use configtx::{Bundle, keys};
+use identity::Certificate;
 use prost::Message as _;
 use protos::wire::common::{ConfigGroup, ConfigValue, Consenter, OrdererAddresses};
 use protos::wire::msp::{FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, MspConfig};

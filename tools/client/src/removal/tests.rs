@@ -3,11 +3,11 @@ use std::time::SystemTime;
 
 use bytes::Bytes;
 use configtx::compute_update::compute_update;
-use configtx::identity::SigningIdentity;
 use configtx::keys;
 use configtx::policy_rule::parse_policy;
 use configtx::validator::consenters::faults;
 use configtx::validator::propose_config_update;
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::wire::common::{ConfigGroup, ConfigPolicy};
 use protos::wire::msp::{FabricMspConfig, MspConfig};

@@ -5,11 +5,11 @@ use std::collections::BTreeSet;
 use configtx::validator::consenters::entries;
 use configtx::{Bundle, bft};
 use futures::future::join_all;
+use node_api::participation::Relation;
+use node_api::readiness::{NodeState, Reason, ReasonCode};
 use sdk::blocks::{BlockSource, ReadError};
 use sdk::deliver::{DeliverError, DeliverService};
 use sdk::envelope::EnvelopeSigner;
-use sdk::participation::Relation;
-use sdk::readiness::{NodeState, Reason, ReasonCode};
 use sdk::{Address, Target};
 
 use super::{ClusterStatus, NodeAccess, NodeStatus, Verdict, maintenance, node_verdict};

@@ -8,10 +8,10 @@ use std::time::Duration;
 
 use futures::StreamExt as _;
 use futures::stream;
+use node_api::readiness::{Reason, ReasonCode};
 use protos::ChannelId;
 use protos::block::Hash;
 use sdk::participation::BlockChoice;
-use sdk::readiness::{Reason, ReasonCode};
 
 use super::{NodeAccess, NodeStatus};
 

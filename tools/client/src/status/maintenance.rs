@@ -1,14 +1,14 @@
 //! Detects maintenance mode, in which the nodes are ready but clients cannot write.
 
 use configtx::maintenance;
+use node_api::participation::Status;
+use node_api::readiness::{ChannelReadiness, Reason, ReasonCode};
 use protos::envelope::maintenance_probe;
 use protos::status::Condition;
 use sdk::blocks::BlockSource;
 use sdk::broadcast::{BroadcastError, BroadcastOptions, submit_all};
 use sdk::config_fetch::newest_config;
 use sdk::envelope::EnvelopeSigner;
-use sdk::participation::Status;
-use sdk::readiness::{ChannelReadiness, Reason, ReasonCode};
 use tokio::time::timeout;
 
 use super::query::NODE_TIMEOUT;

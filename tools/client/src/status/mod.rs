@@ -10,8 +10,9 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
-use sdk::participation::{AdminClient, Relation, stalled};
-use sdk::readiness::{Certificate, ChannelReadiness, Disk, NodeState, Reason, ReasonCode};
+use node_api::participation::{Relation, stalled};
+use node_api::readiness::{Certificate, ChannelReadiness, Disk, NodeState, Reason, ReasonCode};
+use sdk::participation::AdminClient;
 use serde::Serialize;
 
 use crate::operations::OperationsClient;

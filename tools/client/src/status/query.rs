@@ -3,11 +3,11 @@
 use std::time::Duration;
 
 use jiff::Timestamp;
+use node_api::participation::{ChannelInfo, Consensus, Relation, Status};
+use node_api::readiness::{ChannelReadiness, NodeState, Readiness, Reason, ReasonCode};
 use protos::ChannelId;
-use sdk::participation::{
-    AdminClient, AdminError, ChannelInfo, Consensus, IDENTITY_REFUSED, Relation, Status,
-};
-use sdk::readiness::{ChannelReadiness, NodeState, Readiness, Reason, ReasonCode};
+use protos::status::IDENTITY_REFUSED;
+use sdk::participation::{AdminClient, AdminError};
 
 use super::{ChannelStatus, Implementation, NodeAccess, NodeStatus};
 use crate::operations::{FailedCheck, OperationsClient};

@@ -1,8 +1,9 @@
 use std::net::SocketAddr;
 
 use jiff::Timestamp;
+use node_api::participation::Consensus;
+use protos::status::IDENTITY_REFUSED;
 use protos::{BlockNumber, SealedBlock, block};
-use sdk::participation::{Consensus, IDENTITY_REFUSED};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 use tokio::net::TcpListener;
 

@@ -1,9 +1,9 @@
 //! Lists the changes made by each config block, newest first.
 
 use client::config_change::{Change, ChangeKind, Detail, changes};
-use configtx::identity::AnyIdentity;
 use configtx::tree::Kind;
 use configtx::{Bundle, outline};
+use identity::AnyIdentity;
 use prost::Message as _;
 use protos::SealedBlock;
 use protos::envelope::Opened;

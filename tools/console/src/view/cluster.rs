@@ -9,9 +9,10 @@ use client::consenters::RunningNodes;
 use client::diagnostics::{Code, Finding, Severity, certificates, channel, config, nodes};
 use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
 use configtx::Bundle;
+use node_api::participation::{ChannelInfo, Status};
 use sdk::blocks::Tip;
 use sdk::deliver::DeliverService;
-use sdk::participation::{AdminError, ChannelInfo, Status};
+use sdk::participation::AdminError;
 use sdk::tls::ClientTls;
 use sdk::tls::expiry::in_configs;
 use serde::Serialize;
@@ -204,7 +205,7 @@ async fn examine(app: &App, config: &Bundle) -> Result<Vec<Finding>, Refusal> {
     let mut findings =
         channel::findings(config, &tls, SystemTime::now(), &[], &RunningNodes::default()).await;
     findings.extend(config::findings(config));
-    let relied_on = [app.source.certificates(), in_configs([config])].concat();
+    let relied_on = [app.source.certificates(), in_configs([config.named_msps()])].concat();
     findings.extend(certificates::findings(&relied_on, &[], SystemTime::now()));
     Ok(findings)
 }

@@ -33,9 +33,9 @@ pub(crate) mod transaction;
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::AnyIdentity;
 use configtx::policy::SignedData;
 use configtx::update::Update;
+use identity::AnyIdentity;
 use jiff::Timestamp;
 use serde::Serialize;
 

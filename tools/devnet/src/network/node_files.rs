@@ -8,7 +8,7 @@ use std::path::{Path, PathBuf};
 use std::time::SystemTime;
 
 use client::crypto::{self, KeyType, Manifest, ManifestOrg, OrgPaths, OrgSpec};
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::wire::common::Block;
 use sdk::HostPort;
 use sdk::connection_file::{ConnectionFile, OrdererAddresses};

@@ -1,8 +1,8 @@
 use client::crypto::{KeyType, OrgKind};
 use configtx::Severity;
 use configtx::consensus_metadata::RaftMetadata;
-use configtx::identity::{Certificate, MspLevel};
 use configtx::join::check_join_block;
+use identity::{Certificate, MspLevel};
 use protos::SealedBlock;
 use sdk::connection_file::ConnectionFile;
 use sdk::tls::holds_for;

@@ -3,8 +3,9 @@
 use std::fmt;
 use std::time::Duration;
 
+use node_api::participation::{ChannelInfo, Consensus};
 use protos::ChannelId;
-use sdk::participation::{AdminClient, ChannelInfo, Consensus};
+use sdk::participation::AdminClient;
 use tokio::sync::watch;
 use tokio::task::JoinHandle;
 use tokio::time::{sleep, timeout};

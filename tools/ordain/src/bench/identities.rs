@@ -3,7 +3,7 @@
 use std::sync::Arc;
 
 use clap::ValueEnum;
-use configtx::identity::{KeyAlgorithm, SigningIdentity};
+use identity::{KeyAlgorithm, SigningIdentity};
 use protos::ChannelId;
 use sdk::connection_file::{ConnectionFile, ConnectionFileError, IdentityFiles};
 use sdk::envelope::EnvelopeSigner;

@@ -1,8 +1,9 @@
 //! `ordain channel accept-archive`
 
 use client::retention::PruneClient;
+use node_api::participation::ArchiveAcceptance;
 use protos::ChannelId;
-use sdk::participation::{AdminClient, ArchiveAcceptance};
+use sdk::participation::AdminClient;
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};

@@ -3,10 +3,11 @@
 use std::cmp::Reverse;
 use std::path::PathBuf;
 
+use node_api::participation::ChannelInfo;
 use protos::ChannelId;
 use sdk::connection::Address;
 use sdk::connection_file::{ConnectionFile, TlsFiles};
-use sdk::participation::{AdminClient, AdminError, ChannelInfo};
+use sdk::participation::{AdminClient, AdminError};
 use sdk::tls::ClientTls;
 
 use crate::connect::{TlsArgs, Wait, connection_file, in_turn, unreachable};

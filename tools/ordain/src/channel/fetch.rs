@@ -4,8 +4,9 @@ use std::cmp::Reverse;
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
 
+use node_api::participation::ChannelInfo;
 use protos::{ChannelId, SealedBlock, block};
-use sdk::participation::{AdminClient, AdminError, BlockChoice, ChannelInfo};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use serde::Serialize;
 
 use super::super::connect::{Wait, in_turn, unreachable};

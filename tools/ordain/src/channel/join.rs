@@ -7,13 +7,14 @@ use std::time::Duration;
 
 use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
+use node_api::participation::ChannelInfo;
+use node_api::participation::recent::TrustedBlock;
 use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
 use sdk::ConnectionFile;
 use sdk::connection::Address;
-use sdk::participation::recent::TrustedBlock;
-use sdk::participation::{AdminClient, AdminError, ChannelInfo};
+use sdk::participation::{AdminClient, AdminError};
 use tokio::net::TcpStream;
 use tokio::time::sleep;
 

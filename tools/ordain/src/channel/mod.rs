@@ -19,9 +19,10 @@ use client::config_update::UpdateEnvelope;
 use client::status::{maintenance_warning, missing_members};
 use configtx::consensus_metadata::ETCDRAFT;
 use configtx::maintenance::stops_clients;
+use node_api::participation::{ChannelInfo, Consensus};
+use node_api::readiness::Reason;
 use protos::ChannelId;
-use sdk::participation::{AdminError, ChannelInfo, Consensus};
-use sdk::readiness::Reason;
+use sdk::participation::AdminError;
 
 use crate::connect::await_response;
 use crate::health::has_current_config;

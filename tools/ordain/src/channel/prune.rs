@@ -3,12 +3,14 @@
 use std::io::{self, IsTerminal as _};
 use std::time::{Duration, Instant};
 
-use client::retention::{PruneClient, PruneRequest, parse_age};
+use client::retention::{PruneClient, PruneRequest};
 use jiff::Timestamp;
+use node_api::participation::{PruneReport, Retention};
 use protos::ChannelId;
 use sdk::ConnectionFile;
 use sdk::connection::Address;
-use sdk::participation::{AdminClient, PruneReport, Retention};
+use sdk::participation::AdminClient;
+use settings::parse_age;
 
 use super::arguments::{AdminArgs, ChannelArgs};
 use crate::arguments::duration;

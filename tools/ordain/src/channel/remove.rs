@@ -3,9 +3,10 @@
 use std::ops::Range;
 
 use client::genesis::FirstJoins;
+use node_api::participation::{ChannelInfo, Relation, Status};
 use protos::ChannelId;
 use sdk::ConnectionFile;
-use sdk::participation::{AdminClient, ChannelInfo, Relation, Status};
+use sdk::participation::AdminClient;
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};

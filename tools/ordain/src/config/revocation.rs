@@ -6,8 +6,8 @@ use client::config_change::facts::plain;
 use client::config_edit::msp;
 use client::crypto::revocation::{RevocationList, merge};
 use configtx::Bundle;
-use configtx::identity::{Certificate, ListFault, Msp, MspLevel};
 use configtx::policy::Policy;
+use identity::{Certificate, ListFault, Msp, MspLevel};
 use prost::Message as _;
 use protos::wire::msp::{FabricMspConfig, MspConfig};
 

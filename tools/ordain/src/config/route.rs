@@ -5,8 +5,8 @@ use std::time::Duration;
 use client::config_update::{OrderedUpdate, UpdateEnvelope};
 use configtx::Bundle;
 use configtx::validator::consenters::entries;
+use node_api::participation::ChannelInfo;
 use sdk::ConnectionFile;
-use sdk::participation::ChannelInfo;
 
 use super::preflight::Access;
 use crate::Failure;

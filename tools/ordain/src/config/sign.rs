@@ -6,7 +6,7 @@ use std::time::{Duration, SystemTime};
 
 use client::config_update::UpdateEnvelope;
 use configtx::forced_recovery;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use serde_json::json;
 
 use super::plan::{Document, Plan, Signers};

@@ -9,7 +9,7 @@ use std::sync::Arc;
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use client::{administrators, msp_folder};
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use sdk::connection_file::ConnectionFile;
 
 use crate::Failure;

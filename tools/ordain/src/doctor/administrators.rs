@@ -6,7 +6,7 @@ use bytes::Bytes;
 use client::config_change::printable;
 use client::diagnostics::{Code, Finding};
 use configtx::Bundle;
-use configtx::identity::Identity;
+use identity::Identity;
 use sdk::ConnectionFile;
 use sdk::connection_file::IdentityFiles;
 

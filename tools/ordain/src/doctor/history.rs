@@ -4,8 +4,8 @@ use client::diagnostics::{Code, Finding};
 use client::status::ClusterStatus;
 use configtx::Bundle;
 use configtx::validator::consenters::entries;
+use node_api::participation::Relation;
 use sdk::ConnectionFile;
-use sdk::participation::Relation;
 
 use crate::copies::{Copies, serves_from};
 

@@ -18,7 +18,7 @@ use client::status::{ClusterStatus, NodeAccess};
 use configtx::Bundle;
 use configtx::consensus_metadata::SOLO;
 use futures::future::join_all;
-use sdk::readiness::NodeState;
+use node_api::readiness::NodeState;
 use sdk::tls::ClientTls;
 use sdk::tls::expiry::{ExpiringCertificate, Role, in_configs};
 
@@ -124,7 +124,7 @@ async fn check_channels(
     for (name, nodes) in channels {
         match newest_config(&name, &nodes, file).await {
             Ok(config) => {
-                relied_on.extend(in_configs([&config]));
+                relied_on.extend(in_configs([config.named_msps()]));
                 findings.extend(check_system_channel(&config, status));
                 solo.extend(check_solo(&config, &nodes));
                 findings

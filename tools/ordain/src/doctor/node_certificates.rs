@@ -2,7 +2,7 @@
 
 use client::diagnostics::{Code, Finding};
 use client::status::NodeStatus;
-use sdk::readiness::Certificate;
+use node_api::readiness::Certificate;
 use sdk::tls::expiry::{Role, WARNING_TIME};
 
 const DAY_SECONDS: u64 = 86_400;

@@ -4,8 +4,8 @@ use std::time::Duration;
 
 use client::diagnostics::{Code, Finding, Severity};
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata, SOLO, TICK_INTERVAL_DEFAULT};
-use configtx::duration::GoDuration;
 use configtx::{Bundle, bft, genesis};
+use protos::duration::GoDuration;
 use protos::wire::etcdraft;
 
 /// A timeout of the channel, and Fabric's default for it.

@@ -1,9 +1,9 @@
 //! The note of `ordain doctor` for orderer organisations whose `Writers` policy admits more than nodes and administrators.
 
 use client::diagnostics::{Code, Finding, Severity};
-use configtx::decode::decode;
-use configtx::identity::MspLevel;
 use configtx::{Bundle, keys, tree};
+use identity::MspLevel;
+use protos::decode::decode;
 use protos::wire::common::msp_principal::Classification;
 use protos::wire::common::msp_role::MspRoleType as Role;
 use protos::wire::common::{ConfigGroup, MspRole, SignaturePolicyEnvelope};

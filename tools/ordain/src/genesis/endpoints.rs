@@ -6,7 +6,7 @@ use std::time::SystemTime;
 
 use client::genesis::{ConsensusSpec, ConsenterSpec, GenesisOrg};
 use client::msp_folder::MspFolder;
-use configtx::identity::{Msp, MspLevel, TlsAuthorities};
+use identity::{Msp, MspLevel, TlsAuthorities};
 use sdk::connection::Address;
 
 use crate::{Failure, files};

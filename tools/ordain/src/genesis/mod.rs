@@ -11,8 +11,8 @@ use std::time::SystemTime;
 use client::genesis::{ReadProfile, review, write_block};
 use configtx::bundle::BundleError;
 use configtx::genesis::{GenesisError, Profile, genesis_block};
-use configtx::identity::msp_id;
 use configtx::{Bundle, StructureError, known_good};
+use identity::msp_id;
 use protos::ChannelId;
 
 use crate::config_block::refuse_faults;

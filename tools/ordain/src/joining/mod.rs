@@ -6,9 +6,10 @@ pub(crate) mod second_chain;
 use std::path::{Path, PathBuf};
 
 use client::genesis::write_block;
+use node_api::participation::Relation;
 use protos::{ChannelId, SealedBlock};
 use sdk::ConnectionFile;
-use sdk::participation::{AdminClient, AdminError, BlockChoice, Relation};
+use sdk::participation::{AdminClient, AdminError, BlockChoice};
 
 use crate::config_block::read_block;
 use crate::connect::await_response;

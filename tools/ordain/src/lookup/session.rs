@@ -5,14 +5,15 @@ use std::time::Duration;
 
 use client::administrators;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use configtx::maintenance;
+use identity::SigningIdentity;
+use node_api::participation::{ChannelInfo, Status};
 use protos::{ChannelId, SealedBlock};
 use sdk::config_fetch::{FetchedConfig, newest_config};
 use sdk::connection::{Address, Connection, Target};
 use sdk::connection_file::{ConnectionFile, OrdererAddresses};
 use sdk::envelope::EnvelopeSigner;
-use sdk::participation::{AdminClient, AdminError, ChannelInfo, Status};
+use sdk::participation::{AdminClient, AdminError};
 use tokio::time::timeout;
 
 use super::LOOKUP_TIMEOUT;

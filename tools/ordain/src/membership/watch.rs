@@ -4,8 +4,8 @@ use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries, quorum};
+use identity::Certificate;
 use protos::wire::common::Consenter;
 use sdk::ConnectionFile;
 use sdk::connection::{Address, Target};

@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use client::crypto::OrgKind;
 use client::crypto::profile::Request;
-use configtx::identity::Certificate;
 use devnet::network::{connection_file, is_local};
+use identity::Certificate;
 use sdk::ConnectionFile;
 use sdk::connection::Address;
 use sdk::connection_file::{IdentityFiles, TlsFiles};

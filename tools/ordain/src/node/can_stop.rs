@@ -104,7 +104,7 @@ fn select<'a>(mut listed: Vec<&'a str>, named: &[String]) -> Result<Vec<&'a str>
 #[cfg(test)]
 mod tests {
     use client::status::NodeStatus;
-    use sdk::readiness::NodeState;
+    use node_api::readiness::NodeState;
 
     use super::*;
     use crate::quorum::testing::{healthy, without_channels};

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use client::crypto::OrgKind;
 use client::crypto::revocation::RevocationList;
-use configtx::identity::Certificate;
 use devnet::settings::ADMINISTRATORS;
+use identity::Certificate;
 use sdk::ConnectionFile;
 use sdk::connection_file::IdentityFiles;
 

@@ -8,7 +8,7 @@ use std::time::SystemTime;
 use client::crypto::node_ous_yaml;
 use client::genesis::Member;
 use configtx::Bundle;
-use configtx::identity::{Certificate, TlsAuthorities};
+use identity::{Certificate, TlsAuthorities};
 use jiff::Timestamp;
 use sdk::connection::Address;
 

@@ -15,8 +15,8 @@ use std::sync::Arc;
 
 use client::crypto::{Manifest, ManifestOrg, OrgKind, OrgPaths};
 use client::genesis::{Member, MemberNode};
-use configtx::identity::Certificate;
 use devnet::network::connection_file;
+use identity::Certificate;
 use sdk::ConnectionFile;
 use sdk::connection::Address;
 use sdk::connection_file::OrdererAddresses;

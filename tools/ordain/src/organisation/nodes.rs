@@ -4,7 +4,7 @@ use std::collections::BTreeSet;
 use std::path::PathBuf;
 
 use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use sdk::ConnectionFile;
 use sdk::connection::Address;
 use sdk::connection_file::OrdererAddresses;

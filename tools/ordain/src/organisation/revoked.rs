@@ -9,8 +9,8 @@ use bytes::Bytes;
 use client::crypto::revocation::{RevocationList, merge};
 use client::genesis::Member;
 use client::msp_folder::MspFolder;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::has_same_key;
+use identity::Certificate;
 use protos::block::data_hash;
 use protos::wire::common::Consenter;
 

@@ -7,7 +7,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use client::crypto::profile::{Profile, Request, Usage, new_key};
-use configtx::identity::{Certificate, Signer};
+use identity::{Certificate, Signer};
 use serde::{Deserialize, Serialize};
 use serde_json::json;
 

@@ -8,12 +8,12 @@ use std::time::Duration;
 use client::config_change::facts::plain;
 use client::lockout::Impact;
 use client::removal::tls_issuer;
-use configtx::duration::GoDuration;
-use configtx::identity::Certificate;
 use configtx::organization::OrdererOrg;
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, bft, keys};
+use identity::Certificate;
 use prost::Message as _;
+use protos::duration::GoDuration;
 use protos::wire::common::{Capabilities, ConfigGroup};
 use protos::wire::orderer::BatchTimeout;
 
@@ -308,7 +308,7 @@ fn check_capabilities(before: Option<&ConfigGroup>, after: Option<&ConfigGroup>,
 fn capabilities(root: Option<&ConfigGroup>, child: Option<&str>) -> Vec<String> {
     let group = child.map_or(root, |name| root?.groups.get(name));
     let value = group.and_then(|group| group.values.get(keys::CAPABILITIES));
-    let decoded = value.and_then(|value| Capabilities::decode(value.value.clone()).ok());
+    let decoded = value.and_then(|value| protos::decode::decode::<Capabilities>(value.value.clone()).ok());
     decoded.unwrap_or_default().capabilities.into_keys().collect()
 }
 

@@ -3,7 +3,7 @@
 //! One member's report is enough, because it lists the active members. That list can be an election timeout old, and
 //! can include members that respond but do not vote, so the reports of further nodes correct it.
 
-use sdk::participation::{ChannelInfo, Consensus, Relation};
+use node_api::participation::{ChannelInfo, Consensus, Relation};
 
 use crate::connect::is_same_address;
 

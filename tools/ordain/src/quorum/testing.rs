@@ -1,7 +1,7 @@
 //! Reports for tests. In a string of members, each digit is an ID, and member N has the address `o:N`.
 
 use client::status::{ChannelStatus, Implementation, NodeStatus};
-use sdk::readiness::NodeState;
+use node_api::readiness::NodeState;
 use serde_json::json;
 
 use super::reports::{Report, Role};

@@ -1,10 +1,11 @@
 //! Submits a signed envelope through admin listeners, as osnadmin does.
 
 use bytes::Bytes;
+use node_api::participation::ChannelInfo;
 use protos::ChannelId;
 use protos::status::Condition;
 use sdk::ConnectionFile;
-use sdk::participation::{AdminClient, AdminError, ChannelInfo};
+use sdk::participation::{AdminClient, AdminError};
 
 use crate::Failure;
 use crate::failure::update_cause;

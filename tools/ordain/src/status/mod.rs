@@ -8,8 +8,8 @@ use std::time::{Duration, SystemTime};
 
 use client::diagnostics::certificates;
 use client::status::{ChannelStatus, ClusterStatus, NodeStatus, Verdict};
-use sdk::participation::{ChannelInfo, Consensus, Status};
-use sdk::readiness::NodeState;
+use node_api::participation::{ChannelInfo, Consensus, Status};
+use node_api::readiness::NodeState;
 
 use super::connect::Wait;
 use super::nodes::NodesArgs;
@@ -164,7 +164,7 @@ fn state(state: &NodeState) -> Cell {
 
 /// Formats the free space of the fullest file system.
 fn free(node: &NodeStatus) -> String {
-    let share = |disk: &&sdk::readiness::Disk| {
+    let share = |disk: &&node_api::readiness::Disk| {
         u128::from(disk.free_bytes) * 1000 / u128::from(disk.total_bytes.max(1))
     };
     let Some(disk) = node.disks.iter().min_by_key(share) else {

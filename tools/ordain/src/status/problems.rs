@@ -3,8 +3,8 @@
 use client::diagnostics::{Code, Severity, nodes};
 use client::status::{ClusterStatus, NodeStatus};
 use input::escape;
-use sdk::participation::ChannelInfo;
-use sdk::readiness::Reason;
+use node_api::participation::ChannelInfo;
+use node_api::readiness::Reason;
 
 use super::super::table::Color;
 

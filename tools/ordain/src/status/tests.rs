@@ -1,5 +1,5 @@
 use client::status::Implementation;
-use sdk::readiness::{Certificate, ChannelReadiness, Disk, Reason, ReasonCode};
+use node_api::readiness::{Certificate, ChannelReadiness, Disk, Reason, ReasonCode};
 
 use super::*;
 

@@ -6,7 +6,7 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 use configtx::Bundle;
-use configtx::identity::AnyIdentity;
+use identity::AnyIdentity;
 use protos::block::is_config_block;
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};

@@ -3,7 +3,7 @@
 use std::fs;
 use std::path::{Path, PathBuf};
 
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use serde_json::Value;
 
 use super::node::{Node, first_set, part_of_pair};

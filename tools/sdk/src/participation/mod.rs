@@ -1,9 +1,4 @@
-//! The channel participation API of an orderer's admin listener (`docs/spec/behaviour.md` §8).
-
-pub mod keys;
-mod lag;
-pub mod recent;
-mod report;
+//! A client for the channel participation API of an orderer's admin listener (`docs/spec/behaviour.md` §8).
 
 use std::fmt;
 use std::net::ToSocketAddrs as _;
@@ -11,7 +6,11 @@ use std::str::FromStr;
 use std::time::Duration;
 
 use bytes::Bytes;
+use node_api::participation::keys::{KEYS_PATH, KeyStatus, TlsCertificates};
+use node_api::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
+use node_api::participation::{ChannelEntry, ChannelInfo, ChannelList};
 use protos::{ChannelId, SealedBlock};
+use reqwest::header::CONTENT_TYPE;
 use reqwest::multipart::{Form, Part};
 use reqwest::{Method, RequestBuilder, StatusCode};
 use serde::Deserialize;
@@ -19,15 +18,6 @@ use serde::de::DeserializeOwned;
 
 use crate::connection::{Address, innermost};
 use crate::tls::{self, ClientTls, TlsError};
-
-pub use lag::stalled;
-pub use report::{
-    ArchiveAcceptance, BlockRange, ChannelEntry, ChannelInfo, ChannelList, Consensus, IncompatibleMember,
-    PruneReport, Relation, Retention, Status,
-};
-
-/// Prefix of the [`reason`](ChannelInfo::reason) that a consenter reports when its MSP id or certificate is wrong.
-pub const IDENTITY_REFUSED: &str = protos::status::IDENTITY_REFUSED;
 
 const CHANNELS: &str = "/participation/v1/channels";
 /// Orderers may take up to two minutes to write a response.
@@ -194,6 +184,35 @@ impl AdminClient {
             ))),
             _ => Ok(block),
         }
+    }
+
+    /// Compares the keys in the node's files with those in use, and with those in its channels' configs.
+    pub async fn keys(&self) -> Result<KeyStatus, AdminError> {
+        self.json(self.request(Method::GET, KEYS_PATH)).await
+    }
+
+    /// Switches the node to the TLS keys in its files, as a restart would. The node responds with 409 unless the keys
+    /// match `expected`.
+    pub async fn switch_tls_keys(&self, expected: &TlsCertificates) -> Result<(), AdminError> {
+        let body = serde_json::to_vec(expected).map_err(|error| AdminError::Setup {
+            reason: error.to_string(),
+        })?;
+        let request = self.request(Method::PUT, KEYS_PATH);
+        let request = request.header(CONTENT_TYPE, "application/json").body(body);
+        self.send(request).await.map(drop)
+    }
+
+    /// Like [`join`](Self::join), but the node's ledger begins at the channel's newest block, or at `at`. Returns when the node
+    /// has verified that block and stored it.
+    pub async fn join_recent(
+        &self,
+        config_block: Bytes,
+        at: Option<TrustedBlock>,
+    ) -> Result<ChannelInfo, AdminError> {
+        let query = at.map_or_default(|at| format!("?at={at}"));
+        let request = self.request(Method::POST, &format!("{JOIN_RECENT_PATH}{query}"));
+        self.json(request.multipart(form("config-block", "config.block", config_block)))
+            .await
     }
 
     fn request(&self, method: Method, path: &str) -> RequestBuilder {

@@ -1,3 +1,4 @@
+use node_api::participation::Consensus;
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 
 use super::*;

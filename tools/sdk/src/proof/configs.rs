@@ -5,10 +5,11 @@ use std::sync::Arc;
 
 use bytes::Bytes;
 use configtx::block_verify::verify_signatures;
-use configtx::identity::{Certificate, Identity};
 use configtx::keys::BLOCK_VALIDATION_PATH;
 use configtx::tree::Key;
 use configtx::{Bundle, bft, validator};
+use identity::{Certificate, Identity};
+use node_api::statement::Statement;
 use prost::Message as _;
 use protos::BlockNumber;
 use protos::block::{self, Hash};
@@ -16,7 +17,6 @@ use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignatu
 use protos::wire::msp::SerializedIdentity;
 
 use super::format::{ConfigRecord, Signature};
-use super::statement::Statement;
 use super::{ProofError, invalid};
 
 /// Distinct orderers whose signatures are sufficient under one config.

@@ -7,7 +7,6 @@ mod configs;
 mod fetch;
 mod format;
 #[doc(hidden)] // shared with the node
-pub mod statement;
 #[cfg(test)]
 mod tests;
 mod verification;
@@ -15,7 +14,7 @@ mod verification;
 use std::time::SystemTime;
 
 use bytes::Bytes;
-use configtx::identity::AnyIdentity;
+use identity::AnyIdentity;
 use protos::TxId;
 use protos::block::Hash;
 

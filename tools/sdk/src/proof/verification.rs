@@ -1,6 +1,7 @@
 //! Verifies a proof (`docs/spec/proofs.md` §3).
 
 use bytes::Bytes;
+use node_api::statement::Statement;
 use protos::envelope::{Opened, check_entry, header_type};
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::{BlockHeader, HeaderType};
@@ -8,7 +9,6 @@ use protos::{TxId, block};
 
 use super::configs::{VerifiedConfig, Witnesses};
 use super::format::{ConfigRecord, ProofFile, WholeBlock};
-use super::statement::Statement;
 use super::{ProofError, Proven, Signer, invalid};
 use crate::verify::envelope_signer;
 

@@ -1,7 +1,7 @@
 //! A signed transaction with the height that makes it idempotent, and its saved form (`docs/spec/idempotent.md`).
 
 use bytes::{Buf as _, Bytes};
-use configtx::identity::HashFamily;
+use identity::HashFamily;
 use protos::envelope::Opened;
 use protos::wire::common::{HeaderType, SignatureHeader};
 use protos::{Height, TxId};

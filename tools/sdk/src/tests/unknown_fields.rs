@@ -6,6 +6,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
 use fakeorderer::recorded;
+use node_api::statement::StatementResponse;
 use prost::Message;
 use protos::SealedBlock;
 use protos::envelope::Opened;
@@ -16,7 +17,6 @@ use tokio::sync::mpsc;
 
 use crate::broadcast::{BroadcastError, over_queues};
 use crate::deliver::{ResponseContent, parse};
-use crate::proof::statement::StatementResponse;
 use crate::submit::watch::payload;
 
 /// Field 99 with each wire type, and the greatest field number. The group contains fields with known numbers.

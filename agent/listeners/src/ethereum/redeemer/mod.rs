@@ -76,6 +76,24 @@ struct Contract {
     number: u64,
 }
 
+/// Whether redemptions remain to be signed.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Signing {
+    /// The batch was full, so the next one follows without a delay.
+    Behind,
+    /// No redemption can be signed until the channel or the contract changes.
+    Idle,
+}
+
+/// The warning that this agent lacks its organisation's release key, which is logged once.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum KeyWarning {
+    /// No redemption has needed a missing key.
+    NotLogged,
+    /// The warning is in the log.
+    Logged,
+}
+
 /// A contract job, with its call data.
 type Call = (Job, Vec<u8>);
 
@@ -93,7 +111,7 @@ pub(crate) struct Redeemer {
     skipped: usize,
     /// The key that has signed all redemptions taken from the backlog so far.
     signed_by: Option<Address>,
-    has_warned: bool,
+    key_warning: KeyWarning,
 }
 
 impl Redeemer {
@@ -116,7 +134,7 @@ impl Redeemer {
             backlog: Backlog::default(),
             skipped: 0,
             signed_by: None,
-            has_warned: false,
+            key_warning: KeyWarning::NotLogged,
         }
     }
 
@@ -125,17 +143,17 @@ impl Redeemer {
         let mut position = self.service.replica.position();
         let (mut next_payment, mut embargo) = (Instant::now(), Embargo::default());
         loop {
-            let now = seen.borrow_and_update().clone();
+            let contract = seen.borrow_and_update().clone();
             // Sign nothing if this replica differs from the replicas of other agents.
             let is_confirmed = position.borrow_and_update().difference.is_none();
-            let mut has_more = false;
+            let mut signing = Signing::Idle;
             let may_sign = self.service.replica.read(|state| embargo.allows_signing(state));
-            if now.is_current && is_confirmed {
+            if contract.is_current && is_confirmed {
                 if may_sign.map_err(failed)? {
-                    has_more = self.sign(&now.released).await?;
+                    signing = self.sign(&contract.released).await?;
                 }
                 if self.payer.is_some() && next_payment <= Instant::now() {
-                    if let Err(failure) = self.pay(&now.released).await {
+                    if let Err(failure) = self.pay(&contract.released).await {
                         tracing::warn!(
                             "cannot submit calls to the contract of {}: {failure}",
                             self.escrow.asset
@@ -144,7 +162,7 @@ impl Redeemer {
                     next_payment = Instant::now() + self.interval;
                 }
             }
-            if has_more {
+            if signing == Signing::Behind {
                 yield_now().await;
                 continue;
             }
@@ -161,10 +179,10 @@ impl Redeemer {
     }
 
     /// Reads the given redemptions and their signatures.
-    fn read(&self, numbers: Vec<u64>) -> Result<Vec<UnpaidRedemption>, StoreError> {
+    fn read_unpaid(&self, numbers: Vec<u64>) -> Result<Vec<UnpaidRedemption>, StoreError> {
         let Escrow { asset, contract } = &self.escrow;
         self.service.replica.read(|state| {
-            let open = numbers.into_iter().filter_map(|number| {
+            let unpaid = numbers.into_iter().filter_map(|number| {
                 let redeemed = asset::redeemed(state, asset, number)?;
                 let to = release::address(&redeemed.to)?;
                 Some(UnpaidRedemption {
@@ -175,7 +193,7 @@ impl Redeemer {
                     signatures: release::releases(state, asset, number),
                 })
             });
-            open.collect()
+            unpaid.collect()
         })
     }
 
@@ -188,8 +206,8 @@ impl Redeemer {
         Ok(self.keys.iter().find(is_own).cloned())
     }
 
-    /// Signs the next redemptions. Returns whether there are more.
-    async fn sign(&mut self, released: &RangeSet) -> Result<bool, ListenError> {
+    /// Signs the next batch of redemptions.
+    async fn sign(&mut self, released: &RangeSet) -> Result<Signing, ListenError> {
         let own = self.own_key().map_err(failed)?;
         let address = own.as_ref().map(|key| key.address().0.0);
         if address != self.signed_by {
@@ -203,30 +221,36 @@ impl Redeemer {
             .replica
             .read(|state| asset::next_redemption(state, asset));
         let numbers = self.backlog.take(released, end.map_err(failed)?, BATCH_SIZE);
-        let has_more = numbers.len() == BATCH_SIZE;
-        let open = self.read(numbers).map_err(failed)?;
-        for open in &open {
-            self.backlog.add(open.number, open.amount);
+        let signing = if numbers.len() == BATCH_SIZE {
+            Signing::Behind
+        } else {
+            Signing::Idle
+        };
+        let unpaid = self.read_unpaid(numbers).map_err(failed)?;
+        for redemption in &unpaid {
+            self.backlog.add(redemption.number, redemption.amount);
         }
         let Some(own) = own else {
-            self.warn_about_key(!open.is_empty());
-            return Ok(has_more);
+            if !unpaid.is_empty() {
+                self.warn_about_key();
+            }
+            return Ok(signing);
         };
         let (organisation, address) = (&self.service.organisation, own.address().0.0);
-        let is_missing = |open: &&UnpaidRedemption| {
-            !release::has_signed(&open.signatures, &open.digest, organisation, &address)
+        let is_missing = |unpaid: &&UnpaidRedemption| {
+            !release::has_signed(&unpaid.signatures, &unpaid.digest, organisation, &address)
         };
-        let missing: Vec<_> = open.iter().filter(is_missing).collect();
+        let missing: Vec<_> = unpaid.iter().filter(is_missing).collect();
         for some in missing.chunks(SUBMITTED_MAX) {
-            try_join_all(some.iter().map(|open| self.submit(open, &own))).await?;
+            try_join_all(some.iter().map(|unpaid| self.submit(unpaid, &own))).await?;
         }
-        Ok(has_more)
+        Ok(signing)
     }
 
     /// Submits a signature. Returns when it is in a block.
-    async fn submit(&self, open: &UnpaidRedemption, own: &Key) -> Result<(), ListenError> {
-        let signed = own.sign(&open.digest.into());
-        let (asset, number) = (&self.escrow.asset, open.number);
+    async fn submit(&self, unpaid: &UnpaidRedemption, own: &Key) -> Result<(), ListenError> {
+        let signed = own.sign(&unpaid.digest.into());
+        let (asset, number) = (&self.escrow.asset, unpaid.number);
         let sign = SignRelease {
             asset: asset.clone(),
             number,
@@ -249,9 +273,9 @@ impl Redeemer {
         Ok(())
     }
 
-    fn warn_about_key(&mut self, is_needed: bool) {
-        if is_needed && !self.has_warned {
-            self.has_warned = true;
+    fn warn_about_key(&mut self) {
+        if self.key_warning == KeyWarning::NotLogged {
+            self.key_warning = KeyWarning::Logged;
             tracing::warn!(
                 "redemptions of {} need a signature from {}, but no key in ReleaseKeys matches the key \
                  registered on the channel; next: add the registered key's file to ReleaseKeys, or have the \
@@ -271,7 +295,7 @@ impl Redeemer {
             return Ok(());
         }
         let contract = contract(&self.providers).await?;
-        let calls = self.due(released, &contract)?;
+        let calls = self.next_calls(released, &contract)?;
         let Some(payer) = self.payer.as_mut().filter(|_| !calls.is_empty()) else {
             return Ok(());
         };
@@ -295,14 +319,16 @@ impl Redeemer {
     }
 
     /// Returns the fully signed calls for which it is this agent's turn, and schedules their retries.
-    fn due(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
+    fn next_calls(&mut self, released: &RangeSet, contract: &Contract) -> Result<Vec<Call>, StoreError> {
         // A new list changes which signatures are valid, so it is sent alone.
         let calls: Vec<Call> = if let Some(call) = self.new_voters(contract) {
             vec![call]
         } else {
             let largest = self.backlog.largest(self.skipped, BATCH_SIZE);
-            let open = self.read(largest)?.into_iter();
-            open.filter_map(|open| release_call(&open, contract)).collect()
+            let unpaid = self.read_unpaid(largest)?.into_iter();
+            unpaid
+                .filter_map(|unpaid| release_call(&unpaid, contract))
+                .collect()
         };
         self.schedule.retain(|job| match job {
             Job::Release(number) => !released.has(number),
@@ -370,15 +396,15 @@ fn failed(error: StoreError) -> ListenError {
 }
 
 /// Returns `None` if too few of the contract's voters have signed.
-fn release_call(open: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
-    let signatures = complete(&open.digest, &open.signatures, &contract.voters)?;
+fn release_call(unpaid: &UnpaidRedemption, contract: &Contract) -> Option<Call> {
+    let signatures = complete(&unpaid.digest, &unpaid.signatures, &contract.voters)?;
     let call = abi::releaseCall {
-        number: U256::from(open.number),
-        to: open.to.into(),
-        amount: U256::from(open.amount),
+        number: U256::from(unpaid.number),
+        to: unpaid.to.into(),
+        amount: U256::from(unpaid.amount),
         signatures,
     };
-    Some((Job::Release(open.number), call.abi_encode()))
+    Some((Job::Release(unpaid.number), call.abi_encode()))
 }
 
 async fn contract(providers: &Providers) -> Result<Contract, ProviderError> {

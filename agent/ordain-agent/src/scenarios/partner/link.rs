@@ -7,7 +7,9 @@ use futures::future::BoxFuture;
 use prost::Message as _;
 use sdk::connection::simulation::{Peer, Socket};
 use services::ChannelTag;
-use services::payments::link::{Incoming, Introduction, Outgoing, PeerConnection, Session, handshake};
+use services::payments::links::connection::{
+    Incoming, Introduction, Outgoing, PeerConnection, Session, handshake,
+};
 use services::wire::payments::{Frame, PairMessage};
 use tokio::io::{AsyncReadExt as _, AsyncWriteExt as _};
 

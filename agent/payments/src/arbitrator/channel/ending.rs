@@ -12,7 +12,7 @@ use crate::arbitrator::drive::drive;
 use crate::arbitrator::log::CommitSet;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::resolver::{Checkpoint, Resolver, ResolverKit};
-use crate::arbitrator::watcher::{CloseEvent, Findings};
+use crate::arbitrator::status::{CloseEvent, Findings};
 use crate::arbitrator::{
     ArbError, ArbitratorState, ChainArbitrator, ContractResolver, DisputedChannel, StateReader,
 };

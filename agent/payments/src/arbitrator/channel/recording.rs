@@ -7,7 +7,7 @@ use crate::arbitrator::ArbError;
 use crate::arbitrator::history::progress;
 use crate::arbitrator::machine::Stage;
 use crate::arbitrator::overview::shares;
-use crate::arbitrator::watcher::{CloseEvent, Findings};
+use crate::arbitrator::status::{CloseEvent, Findings};
 use crate::watch::duties::is_in_time;
 use crate::wire::arbitrator::{CloseKind, ClosedChannel, ContractOutcome, ContractResult};
 use state::fold::StateTx;

@@ -12,7 +12,7 @@ use hoist_futures::hoist_futures;
 use tokio_util::sync::CancellationToken;
 
 use super::Swaps;
-use super::guard::is_complete;
+use super::guarding::is_complete;
 use crate::watch::relay::{self, Relay};
 use crate::watch::{
     AdjudicatorEvent, AdjudicatorSub, MultiLedgerState, PaymentChannelId, PublishError, Publisher,

@@ -2,7 +2,7 @@
 
 use super::restored::{connect_to, for_bob, guard_with, new_guard, state};
 use super::*;
-use crate::guards::GuardedMember;
+use crate::guarded::GuardedMember;
 use crate::task::Command;
 use crate::watch::{PublishError, SignedState, Watcher as _};
 use crate::wire::guard::Watched;

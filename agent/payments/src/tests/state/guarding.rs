@@ -38,7 +38,7 @@ async fn run_guard(bob: &Bob, pair: &Pair) -> [local::Watcher; 3] {
         drop(started.await.unwrap());
     }
     let replica = member.replica.clone();
-    let guarding = crate::watch::guard::run(own, replica, member.submitter.clone(), "bank");
+    let guarding = crate::watch::defence::run(own, replica, member.submitter.clone(), "bank");
     bob.tasks.spawn(guarding);
     owners
 }

@@ -147,7 +147,7 @@ fn close(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) -> Resolutio
     for beat in due_beats(attempt) {
         state.cancel_due(beat, id);
     }
-    tally::forget(state, id, attempt);
+    tally::unschedule(state, id, attempt);
     attempt.is_over = true;
     resolution
 }

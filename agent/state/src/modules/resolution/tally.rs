@@ -12,12 +12,12 @@ use crate::interface::{BlockCtx, StateTx, key};
 use crate::wire::resolution::{Attempt, Resolution};
 
 /// Maximum number of resolutions tallied per block.
-const COUNTED_MAX: usize = 1000;
+const TALLIED_MAX: usize = 1000;
 /// Length in bytes of the block number in a key.
 const SINCE_BYTES: usize = 8;
 /// Maximum stored length of a failure reason.
 const REASON_MAX: usize = 200;
-const WAITS: &[u8] = b"waits/";
+const QUEUE: &[u8] = b"waits/";
 
 /// A resolution with enough votes.
 struct PassedResolution<'a> {
@@ -26,74 +26,92 @@ struct PassedResolution<'a> {
     kind: &'a Type,
 }
 
-fn waits_key(since: u64, id: &[u8]) -> Vec<u8> {
-    key(&[WAITS, &since.to_be_bytes(), id])
+/// The place of an attempt in the tally queue.
+#[derive(Clone, Copy, PartialEq, Eq)]
+enum Place {
+    /// No tally is scheduled. Stored as 0, because the genesis block schedules none.
+    NotQueued,
+    /// The attempt has waited for its tally since this block.
+    QueuedSince(u64),
+}
+
+impl Place {
+    fn from_attempt(attempt: &Attempt) -> Self {
+        match attempt.waits_since {
+            0 => Self::NotQueued,
+            block => Self::QueuedSince(block),
+        }
+    }
+}
+
+fn queue_key(since: u64, id: &[u8]) -> Vec<u8> {
+    key(&[QUEUE, &since.to_be_bytes(), id])
 }
 
 /// Schedules a resolution for a tally at the end of this block or a later one.
-pub(super) fn want(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt, block: &BlockCtx<'_>) {
-    if attempt.waits_since > 0 {
+pub(super) fn schedule(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt, block: &BlockCtx<'_>) {
+    if Place::from_attempt(attempt) != Place::NotQueued {
         return;
     }
     attempt.waits_since = block.number;
-    state.write(&waits_key(attempt.waits_since, id), &());
+    state.write(&queue_key(attempt.waits_since, id), &());
     attempts::store(state, id, attempt);
 }
 
 /// Removes a resolution from the tally queue.
-pub(super) fn forget(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) {
-    if attempt.waits_since > 0 {
-        state.remove(&waits_key(attempt.waits_since, id));
+pub(super) fn unschedule(state: &mut StateTx<'_>, id: &[u8], attempt: &mut Attempt) {
+    if let Place::QueuedSince(block) = Place::from_attempt(attempt) {
+        state.remove(&queue_key(block, id));
         attempt.waits_since = 0;
     }
 }
 
 /// Schedules all open resolutions after a change in voting power. Their number is bounded by the per-organisation
 /// limit.
-fn want_all(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
+fn schedule_all(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
     for id in all_open(state, usize::MAX) {
         let mut attempt = attempt(state, &id);
-        want(state, &id, &mut attempt, block);
+        schedule(state, &id, &mut attempt, block);
     }
 }
 
 pub(super) fn end_of_block(state: &mut StateTx<'_>, block: &BlockCtx<'_>) {
-    let is_new = voters::refresh(state, block);
-    if is_new {
-        want_all(state, block);
+    let has_new_config = voters::refresh(state, block);
+    if has_new_config {
+        schedule_all(state, block);
     }
-    let waiting = state.list::<()>(WAITS, COUNTED_MAX);
-    if waiting.is_empty() && !is_new && !delayed::is_due(state, block) {
+    let waiting = state.list::<()>(QUEUE, TALLIED_MAX);
+    if waiting.is_empty() && !has_new_config && !delayed::is_due(state, block) {
         return;
     }
     let voters = voters::voters(state);
     let ids = waiting
         .into_iter()
         .map(|(suffix, ())| suffix[SINCE_BYTES..].to_vec());
-    let passed = ids.filter_map(|id| count(state, id, &voters, block));
+    let passed = ids.filter_map(|id| tally(state, id, &voters, block));
     // Tally all resolutions before executing any, so that none changes the threshold of another.
     for passed in passed.collect::<Vec<_>>() {
         execute(state, &passed, block);
     }
     delayed::apply_due(state, block);
-    let has_changed = voters::voters(state) != voters;
-    if has_changed {
-        want_all(state, block);
+    let has_new_voters = voters::voters(state) != voters;
+    if has_new_voters {
+        schedule_all(state, block);
     }
-    if is_new || has_changed {
+    if has_new_config || has_new_voters {
         release::renew_list(state, block);
     }
 }
 
 /// Returns the resolution if it has enough votes.
-fn count<'a>(
+fn tally<'a>(
     state: &mut StateTx<'_>,
     id: Vec<u8>,
     voters: &Voters,
     block: &BlockCtx<'a>,
 ) -> Option<PassedResolution<'a>> {
     let mut attempt = attempt(state, &id);
-    forget(state, &id, &mut attempt);
+    unschedule(state, &id, &mut attempt);
     attempts::store(state, &id, &attempt);
     if !attempt.is_open(block.beat) {
         // The attempt may have expired while the setup had no `resolution` module.

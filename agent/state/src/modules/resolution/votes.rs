@@ -93,7 +93,7 @@ fn vote_for(
         is_taken_back: false,
     };
     state.write(&cast_key(&id, sender), &cast);
-    tally::want(state, &id, &mut attempt, block);
+    tally::schedule(state, &id, &mut attempt, block);
     Ok(())
 }
 

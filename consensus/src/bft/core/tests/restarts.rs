@@ -1,6 +1,6 @@
 //! Members that restart from the state of an earlier run.
 
-use configtx::identity::key::Signer;
+use identity::key::Signer;
 use protos::wire::smartbftprotos::{PrePrepare, Prepare, ViewChange};
 
 use super::forging::{pre_prepare, state};

@@ -9,12 +9,12 @@ use consensus::ClusterStatus;
 use futures::FutureExt;
 use futures::future::BoxFuture;
 use http_server::http1::serve;
+use node_api::participation::recent::TrustedBlock;
+use node_api::participation::{Relation, Status};
 use parking_lot::Mutex;
 use prost::Message;
 use protos::wire::common::{Block, BlockData, BlockHeader};
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
-use sdk::participation::recent::TrustedBlock;
-use sdk::participation::{Relation, Status};
 use tokio::io::{AsyncReadExt, AsyncWriteExt};
 use tokio::net::TcpStream;
 use tokio_util::sync::CancellationToken;
@@ -191,11 +191,14 @@ async fn start(fake: Fake) -> (SocketAddr, Arc<Fake>) {
 struct NoKeys;
 
 impl super::keys::NodeKeys for NoKeys {
-    fn status(&self) -> Result<sdk::participation::keys::KeyStatus, super::keys::KeyError> {
+    fn status(&self) -> Result<node_api::participation::keys::KeyStatus, super::keys::KeyError> {
         Err(super::keys::KeyError::Stopping)
     }
 
-    fn switch_tls(&self, _: &sdk::participation::keys::TlsCertificates) -> Result<(), super::keys::KeyError> {
+    fn switch_tls(
+        &self,
+        _: &node_api::participation::keys::TlsCertificates,
+    ) -> Result<(), super::keys::KeyError> {
         Err(super::keys::KeyError::Stopping)
     }
 }

@@ -1,6 +1,6 @@
-use configtx::identity::{HashFamily, SigningIdentity};
 use futures::FutureExt as _;
-use sdk::proof::statement::{Statement, StatementRequest, StatementResponse};
+use identity::{HashFamily, SigningIdentity};
+use node_api::statement::{Statement, StatementRequest, StatementResponse};
 
 use super::*;
 

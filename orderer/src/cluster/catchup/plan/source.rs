@@ -2,8 +2,8 @@
 
 use std::time::Duration;
 
+use backoff::Backoff;
 use protos::{BlockNumber, Height};
-use sdk::Backoff;
 
 use crate::cause::{BoxedError, Cause, cause};
 

@@ -4,8 +4,8 @@
 use std::path::{Path, PathBuf};
 use std::{fs, io};
 
+use atomic_file::sync_parent;
 use protos::ChannelId;
-use sdk::atomic_file::sync_parent;
 
 // With the longest channel name, a file name has room for six more bytes.
 const SYSTEM: &str = ".sys";

@@ -4,13 +4,13 @@ use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
 use std::time::Duration;
 
+use backoff::Backoff;
 use configtx::Bundle;
 use consensus::Consenter;
 use futures::FutureExt as _;
 use futures::future::{BoxFuture, Shared};
 use parking_lot::Mutex;
 use protos::Height;
-use sdk::Backoff;
 use tokio_util::sync::CancellationToken;
 
 use super::probe::{Finding, Probe};

@@ -1,8 +1,8 @@
 //! Consenter and follower roles in BFT channels.
 
-use configtx::identity::SigningIdentity;
 use consensus::bft::BftValidator;
 use consensus::{ConsenterType, Ended};
+use identity::SigningIdentity;
 
 use super::roles::UNKNOWN_HOST;
 use super::*;

@@ -449,8 +449,8 @@ fn expensive_genesis(channel: &'static str) -> Block {
         .get_mut("Application");
     let org = application.unwrap().groups.values_mut().next_back().unwrap();
     let value = &mut org.values.get_mut("MSP").unwrap().value;
-    let mut msp: MspConfig = configtx::decode::decode(value.clone()).unwrap();
-    let mut settings: FabricMspConfig = configtx::decode::decode(msp.config).unwrap();
+    let mut msp: MspConfig = protos::decode::decode(value.clone()).unwrap();
+    let mut settings: FabricMspConfig = protos::decode::decode(msp.config).unwrap();
     let unit = FabricOuIdentifier {
         certificate: settings.root_certs[0].clone(),
         organizational_unit_identifier: "client".to_owned(),

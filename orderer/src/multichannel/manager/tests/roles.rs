@@ -1,8 +1,8 @@
 //! Joining with genesis or later blocks, and switching between consenter and follower.
 
 use consensus::{Ended, HandleChainError};
+use node_api::participation::{Relation, Status as Shown};
 use protos::{ConsenterId, SealedBlock};
-use sdk::participation::{Relation, Status as Shown};
 
 use super::*;
 use crate::api::admin::{BlockChoice, ChannelInfo, FetchError, Participation, Registrar as _};

@@ -29,7 +29,7 @@ fn creation(name: &str, acl: &str) -> Bytes {
     creation_by(&testing::client(), name, acl)
 }
 
-fn creation_by(sender: &configtx::identity::SigningIdentity, name: &str, acl: &str) -> Bytes {
+fn creation_by(sender: &identity::SigningIdentity, name: &str, acl: &str) -> Bytes {
     let mut application = client::genesis::default_application();
     application.acls.insert(acl.to_owned(), "Readers".to_owned());
     let channel = ChannelId::parse(name).unwrap();

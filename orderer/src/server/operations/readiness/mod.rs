@@ -8,11 +8,11 @@ use std::path::{Path, PathBuf};
 use std::time::Duration;
 
 use consensus::{ClusterStatus, Requirements};
+use node_api::participation::stalled;
+use node_api::participation::{Relation, Status as ChannelStatus};
+use node_api::readiness::{Disk, Reason, ReasonCode};
+use ordain_tls::expiry::Role;
 use protos::block::Hash;
-use sdk::participation::stalled;
-use sdk::participation::{Relation, Status as ChannelStatus};
-use sdk::readiness::{Disk, Reason, ReasonCode};
-use sdk::tls::expiry::Role;
 
 use crate::api::admin::reply::consensus_json;
 use crate::api::admin::{ChannelInfo, ConsensusInfo};
@@ -34,7 +34,7 @@ pub struct Facts {
     /// Describes a write that does not finish, if any.
     pub disk_hang: Option<String>,
     pub descriptor_shortage: Option<&'static str>,
-    pub hsm_fault: Option<configtx::identity::SignError>,
+    pub hsm_fault: Option<identity::SignError>,
     /// A file system with less free space than this causes a warning.
     pub free_bytes_min: u64,
     pub certificates: Vec<Certificate>,
@@ -75,8 +75,8 @@ pub struct Certificate {
 }
 
 impl Certificate {
-    pub(super) fn report(&self) -> sdk::readiness::Certificate {
-        sdk::readiness::Certificate {
+    pub(super) fn report(&self) -> node_api::readiness::Certificate {
+        node_api::readiness::Certificate {
             purpose: self.purpose.to_owned(),
             file: self.file.display().to_string(),
             subject: self.subject.clone(),

@@ -9,8 +9,8 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use http_server::operations::reply::{bad_request, empty};
 use http_server::operations::{Program, Version};
+use node_api::readiness::{Reason, ReasonCode};
 use parking_lot::RwLock;
-use sdk::readiness::{Reason, ReasonCode};
 
 use super::facts::{FactsSource, NodeState};
 use super::readiness::{Report, evaluate};

@@ -58,7 +58,7 @@ fn query_is_parsed_from_its_parameters() {
 }
 
 mod answers {
-    use sdk::participation::{Relation, Status};
+    use node_api::participation::{Relation, Status};
 
     use super::super::*;
     use crate::api::admin::ChannelInfo;

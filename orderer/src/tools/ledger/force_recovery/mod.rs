@@ -12,18 +12,18 @@ mod update;
 
 use std::path::{Path, PathBuf};
 
+use atomic_file::AtomicFile;
 use cli::{Failure, output, prompt};
 use client::config_update::UpdateEnvelope;
 use configtx::consensus_metadata::ETCDRAFT;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use ledger::BlockStore;
 use prost::Message as _;
 use protos::{ChannelId, SealedBlock};
-use sdk::atomic_file::AtomicFile;
 use serde_json::json;
 
 use super::folder::FolderArguments;
-use super::stopped_node::StoppedNode;
+use super::folder::stopped_node::StoppedNode;
 use crate::server::local_msp;
 use chain_end::ChainEnd;
 use update::NewConsenter;

@@ -10,20 +10,20 @@ use client::config_update::UpdateEnvelope;
 use configtx::block_verify::accepts_signer;
 use configtx::compute_update::compute_update;
 use configtx::consensus_metadata::ETCDRAFT;
-use configtx::identity::SigningIdentity;
 use configtx::validator::consenters::{address, check_update, entries};
 use configtx::validator::propose_config_update;
 use configtx::{Bundle, forced_recovery, intake};
 use consensus::raft::ledger_only::with_new_ids;
 use consensus::{ConsenterMetadata, Member, Members, consenters};
+use identity::SigningIdentity;
 use protos::address::host_port;
 use protos::{SealedBlock, block};
 use sdk::connection::Address;
 
-use super::super::members::OwnKey;
 use super::chain_end::ChainEnd;
 use crate::processor::Proposer;
 use crate::processor::config_update::config_envelope;
+use crate::tools::ledger::import::members::OwnKey;
 
 pub(super) type NewConsenter = (Address, TlsCertificates);
 

@@ -27,13 +27,13 @@ fn unsign(block: &mut Block) {
 fn import_all(world: &World, blocks: &[SealedBlock]) -> Result<u64, Failure> {
     let (factory, copy) = (world.factory(), copy(blocks));
     let mut records = Records::new(&copy[..], "copy".to_owned());
-    let taken = take(
+    let staged = stage(
         &factory,
         &world.folder(),
         &Origin::Fabric(bft_channel()),
         &mut || records.next().map_err(super::super::import::broken),
     )?;
-    Ok(taken.incoming.finish().unwrap().0)
+    Ok(staged.incoming.finish().unwrap().0)
 }
 
 #[test]

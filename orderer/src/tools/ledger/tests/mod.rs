@@ -22,10 +22,10 @@ use protos::{BlockNumber, ChannelId, ConsenterId, SealedBlock, block_file};
 use tempfile::TempDir;
 
 use super::folder::Folder;
-use super::origin::Origin;
-use super::problem::{Problem, Report};
+use super::import::origin::Origin;
+use super::import::staging::stage;
 use super::records::Records;
-use super::staging::take;
+use super::verify::problem::{Problem, Report};
 use super::{DAMAGED, verify};
 use crate::multichannel::seal;
 use crate::testing;
@@ -166,11 +166,11 @@ fn copy(blocks: &[SealedBlock]) -> Vec<u8> {
 fn import(world: &World, copy: &[u8]) -> Result<u64, Failure> {
     let factory = world.factory();
     let mut records = Records::new(copy, "copy".to_owned());
-    let taken = take(&factory, &world.folder(), &Origin::Backup, &mut || {
+    let staged = stage(&factory, &world.folder(), &Origin::Backup, &mut || {
         records.next().map_err(super::import::broken)
     })?;
-    assert_eq!(taken.channel, channel());
-    Ok(taken.incoming.finish().unwrap().0)
+    assert_eq!(staged.channel, channel());
+    Ok(staged.incoming.finish().unwrap().0)
 }
 
 #[test]
@@ -233,9 +233,9 @@ fn channel_that_cannot_be_updated_is_not_imported() {
             let mut genesis = Some(genesis_with_unknown_field(path));
             move || Ok(genesis.take())
         };
-        let described = super::members::describe(&origin, None, &mut input());
-        let taken = take(&factory, &world.folder(), &origin, &mut input()).map(drop);
-        for outcome in [described, taken] {
+        let described = super::import::members::describe(&origin, None, &mut input());
+        let staged = stage(&factory, &world.folder(), &origin, &mut input()).map(drop);
+        for outcome in [described, staged] {
             let text = format!("{outcome:?}");
             assert_eq!(outcome.is_ok(), is_imported, "{origin:?} {path:?}: {text}");
             assert!(is_imported || text.contains("unknown field"), "{text}");
@@ -473,8 +473,8 @@ fn every_verified_backup_can_be_imported() {
         let folder = tempfile::tempdir().unwrap();
         let path = folder.path().join("copy");
         let mut backup = BlockCopy::open(&path).unwrap();
-        let taken = blocks.iter().take_while(|block| backup.append(block).is_ok());
-        assert_eq!(taken.count(), good);
+        let staged = blocks.iter().take_while(|block| backup.append(block).is_ok());
+        assert_eq!(staged.count(), good);
         drop(backup);
         let copy = fs::read(path).unwrap();
         assert_eq!(import(&World::empty(), &copy).unwrap(), good as u64);

@@ -2,7 +2,7 @@
 
 use std::time::{Duration, SystemTime};
 
-use configtx::identity::{Certificate, HashFamily, SigningIdentity};
+use identity::{Certificate, HashFamily, SigningIdentity};
 use serde_json::{Value, json};
 use x509_parser::extensions::GeneralName;
 use x509_parser::prelude::*;

@@ -114,7 +114,7 @@ fn decode(key: &str, bytes: &Bytes) -> Option<Vec<Fact>> {
 
 /// Decodes and describes a message, including the bytes that decoding drops.
 fn describe<M: Name + Default>(bytes: &Bytes, facts: impl FnOnce(M) -> Vec<Fact>) -> Option<Vec<Fact>> {
-    let message = configtx::decode::decode::<M>(bytes.clone()).ok()?;
+    let message = protos::decode::decode::<M>(bytes.clone()).ok()?;
     let dropped = unknown_fields(bytes, message.encoded_len());
     Some(facts(message).into_iter().chain(dropped).collect())
 }
@@ -124,7 +124,7 @@ fn unknown_fields(bytes: &[u8], known_bytes: usize) -> Option<Fact> {
 }
 
 fn capabilities(bytes: &Bytes) -> Option<Vec<Fact>> {
-    let value = configtx::decode::decode::<Capabilities>(bytes.clone()).ok()?;
+    let value = protos::decode::decode::<Capabilities>(bytes.clone()).ok()?;
     // Go encodes the empty value of each map entry in two bytes, which prost omits.
     let dropped = unknown_fields(bytes, value.encoded_len() + 2 * value.capabilities.len());
     Some(

@@ -3,8 +3,8 @@
 //! Each certificate is a separate entry, so that adding a CA adds one line.
 
 use bytes::Bytes;
-use configtx::decode::decode;
-use configtx::identity::IDEMIX_MSP;
+use identity::IDEMIX_MSP;
+use protos::decode::decode;
 use protos::wire::msp::{
     FabricMspConfig, FabricNodeOUs, FabricOuIdentifier, IdemixMspConfig, MspConfig, SigningIdentityInfo,
 };

@@ -3,7 +3,7 @@
 use std::collections::BTreeSet;
 
 use bytes::Bytes;
-use configtx::identity::{ListFault, Msp};
+use identity::{ListFault, Msp};
 use protos::wire::msp::FabricMspConfig;
 use x509_parser::oid_registry::OID_X509_EXT_DELTA_CRL_INDICATOR;
 use x509_parser::prelude::{CertificateRevocationList, FromDer as _, ReasonCode};

@@ -7,7 +7,7 @@ mod tests;
 use std::path::Path;
 use std::time::SystemTime;
 
-use configtx::identity::Certificate;
+use identity::Certificate;
 use x509_parser::prelude::{
     CertificateRevocationList, FromDer as _, ParsedExtension, X509Certificate, X509Extension,
 };

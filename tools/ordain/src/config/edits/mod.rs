@@ -15,8 +15,8 @@ use client::config_edit::settings::{
 };
 use configtx::Bundle;
 use configtx::capability::ChannelCapabilities;
-use configtx::duration::GoDuration;
 use configtx::policy_rule;
+use protos::duration::GoDuration;
 use protos::wire::common::{Config, Policy};
 use sdk::connection_file::OrdererAddresses;
 

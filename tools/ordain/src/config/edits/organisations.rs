@@ -9,7 +9,7 @@ use client::crypto::revocation::omissions;
 use client::genesis::{self, GenesisOrg};
 use client::msp_folder::MspFolder;
 use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::wire::common::{Config, ConfigGroup};
 use sdk::connection::Address;
 

@@ -7,8 +7,8 @@ use client::config_edit::bft_consenter::{self, move_to_bft};
 use client::config_edit::settings::{CapabilityGroup, remove_global_addresses, set_capabilities};
 use configtx::Bundle;
 use configtx::consensus_metadata::{BFT, ETCDRAFT};
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
+use identity::Certificate;
 use sdk::connection::Address;
 
 use super::{Migration, MigrationArgs};

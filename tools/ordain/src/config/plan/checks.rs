@@ -6,8 +6,8 @@ use client::config_change::printable;
 use client::config_update::UpdateEnvelope;
 use client::consenters::reduced_tolerance;
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
 use configtx::maintenance::{is_on, readers_path, writers_path};
+use identity::SigningIdentity;
 
 use super::describe;
 use super::nodes::is_read_only;

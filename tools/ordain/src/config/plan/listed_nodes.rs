@@ -4,9 +4,9 @@ use std::sync::Arc;
 
 use client::genesis::{Member, MemberNode};
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries};
 use futures::future::join_all;
+use identity::Certificate;
 use sdk::ConnectionFile;
 use sdk::participation::AdminError;
 

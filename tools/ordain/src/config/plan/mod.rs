@@ -37,7 +37,7 @@ pub(super) mod updates;
 use std::path::Path;
 
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use serde_json::Value;
 
 use super::preflight::Preflight;

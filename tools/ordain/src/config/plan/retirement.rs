@@ -9,9 +9,9 @@ use std::sync::Arc;
 use client::crypto::revocation::RevocationList;
 use client::genesis::{Member, MemberNode};
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use configtx::validator::consenters::{address, entries, has_same_key};
 use futures::future::join_all;
+use identity::Certificate;
 use protos::wire::common::Consenter;
 use sdk::ConnectionFile;
 

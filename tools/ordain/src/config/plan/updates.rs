@@ -5,7 +5,7 @@ use std::sync::Arc;
 
 use client::config_update::{ExplainedUpdate, UpdateEnvelope};
 use configtx::Bundle;
-use configtx::identity::SigningIdentity;
+use identity::SigningIdentity;
 use serde_json::{Value, json};
 
 use super::arrivals::Arrivals;

@@ -15,7 +15,7 @@ use std::time::SystemTime;
 use bytes::Bytes;
 use client::config_change::certificate;
 use client::crypto::{reissue_under, successor_ca};
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::block::data_hash;
 
 use crate::{Failure, ca_chain, files, output};

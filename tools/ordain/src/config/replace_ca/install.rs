@@ -4,7 +4,7 @@ use std::fs;
 use std::path::Path;
 use std::sync::Arc;
 
-use configtx::identity::{Certificate, SigningIdentity};
+use identity::{Certificate, SigningIdentity};
 
 use super::ca::{Ca, FILE_MODE, KEY, id, is_among, save, to_pem};
 use crate::ca_chain::{self, certificate_files};

@@ -7,8 +7,8 @@ use std::time::SystemTime;
 
 use client::crypto::revocation::RevocationList;
 use configtx::Bundle;
-use configtx::identity::Certificate;
 use devnet::settings::ADMINISTRATORS;
+use identity::Certificate;
 use protos::wire::msp::FabricMspConfig;
 
 use super::ca::{self, Ca, OLD_CA};

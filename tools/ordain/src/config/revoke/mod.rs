@@ -10,7 +10,7 @@ use std::time::SystemTime;
 use client::config_change::printable;
 use client::crypto::revocation::{RevocationList, omissions};
 use configtx::Bundle;
-use configtx::identity::Certificate;
+use identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::Config;
 

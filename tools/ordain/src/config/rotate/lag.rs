@@ -6,8 +6,8 @@
 use std::time::Duration;
 
 use configtx::consensus_metadata::RaftMetadata;
-use configtx::duration::GoDuration;
 use configtx::{OrdererConfig, Severity, bft};
+use protos::duration::GoDuration;
 use sdk::connection_file::ConnectionFile;
 use sdk::participation::AdminError;
 use tokio::time::timeout;

@@ -3,12 +3,13 @@
 use std::time::Duration;
 
 use client::status::{NodeAccess, cluster_status};
-use configtx::identity::Certificate;
+use identity::Certificate;
+use node_api::participation::Consensus;
+use node_api::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
 use protos::ChannelId;
 use sdk::connection::Target;
 use sdk::connection_file::{ConnectionFile, OrdererAddresses};
-use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus, TlsCertificates};
-use sdk::participation::{AdminClient, AdminError, Consensus};
+use sdk::participation::{AdminClient, AdminError};
 
 use crate::connect::{Wait, wait_for};
 use crate::lookup::session::{Login, open};

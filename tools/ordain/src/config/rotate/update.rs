@@ -7,9 +7,9 @@ use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{TlsChange, rotate_certificates};
 use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
+use node_api::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 use protos::wire::common::Config;
 use sdk::connection::Address;
-use sdk::participation::keys::{CertificateKind, ChannelKeys, KeyStatus};
 
 use super::node::{Channel, Node};
 use super::{Rotation, lag};

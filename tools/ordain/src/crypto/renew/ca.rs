@@ -50,7 +50,7 @@ mod tests {
     use std::time::Duration;
 
     use client::crypto::{KeyType, OrgKind, OrgSpec, make};
-    use configtx::identity::Certificate;
+    use identity::Certificate;
 
     use super::*;
 

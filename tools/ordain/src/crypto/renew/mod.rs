@@ -275,7 +275,7 @@ fn explain(file: &Path, error: &RenewalError) -> Failure {
 #[cfg(test)]
 mod tests {
     use client::crypto::{KeyType, OrgKind, OrgSpec, extend, make};
-    use configtx::identity::Certificate;
+    use identity::Certificate;
 
     use super::*;
 

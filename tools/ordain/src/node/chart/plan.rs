@@ -71,7 +71,7 @@ fn first_obstacle(pods: &[Pod], nodes: &[NodeStatus], small: SmallChannels) -> O
 
 #[cfg(test)]
 mod tests {
-    use sdk::readiness::NodeState;
+    use node_api::readiness::NodeState;
 
     use super::*;
     use crate::quorum::testing::{healthy, without_channels};

@@ -5,9 +5,9 @@ use std::sync::Arc;
 
 use client::lockout::Impact;
 use client::removal::tls_issuer;
-use configtx::identity::{Certificate, Msp, PublicKey};
 use configtx::validator::consenters::{address, entries};
 use configtx::{Bundle, bft};
+use identity::{Certificate, Msp, PublicKey};
 use protos::wire::common::Consenter;
 
 use super::{Addresses, has};

@@ -1,8 +1,8 @@
 //! Decides whether every channel keeps its quorum while some nodes are stopped.
 
 use client::status::{Implementation, NodeStatus};
-use sdk::participation::{Consensus, Relation};
-use sdk::readiness::{ChannelReadiness, NodeState};
+use node_api::participation::{Consensus, Relation};
+use node_api::readiness::{ChannelReadiness, NodeState};
 
 use super::remains;
 use super::reports::{Report, Reports, Role, listed};

@@ -1,4 +1,4 @@
-use sdk::readiness::{Reason, ReasonCode};
+use node_api::readiness::{Reason, ReasonCode};
 
 use super::*;
 use crate::quorum::testing::{healthy, without_channels};

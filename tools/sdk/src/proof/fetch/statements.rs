@@ -4,6 +4,7 @@ use std::time::{Duration, SystemTime};
 
 use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
+use node_api::statement::{PATH, Statement, StatementRequest, StatementResponse};
 use prost::Message as _;
 use protos::wire::common::HeaderType;
 use tokio::time::{Instant, timeout_at};
@@ -14,7 +15,6 @@ use crate::connection::describe;
 use crate::deliver::DeliverError;
 use crate::proof::configs::{SeenKeys, VerifiedConfig};
 use crate::proof::format::Signature;
-use crate::proof::statement::{PATH, Statement, StatementRequest, StatementResponse};
 
 /// How long to wait for more organisations once the signatures are sufficient.
 const GRACE: Duration = Duration::from_millis(500);

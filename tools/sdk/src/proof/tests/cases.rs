@@ -4,9 +4,9 @@ use std::sync::Arc;
 use std::time::{Duration, UNIX_EPOCH};
 
 use bytes::Bytes;
-use configtx::identity::SigningIdentity;
 use fakeorderer::SignedChain;
 use fakeorderer::recorded;
+use identity::SigningIdentity;
 use prost::Message as _;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{BlockHeader, ConfigEnvelope, Envelope, HeaderType, Payload, SignatureHeader};

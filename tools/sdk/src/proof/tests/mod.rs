@@ -6,6 +6,7 @@ use std::fs;
 use std::path::{Path, PathBuf};
 use std::time::UNIX_EPOCH;
 
+use node_api::statement::Statement;
 use prost::Message as _;
 use protos::block::{Hash, check_well_formed};
 use protos::limits::fields;
@@ -13,7 +14,6 @@ use protos::wire::common::BlockData;
 use serde_json::{Value, json};
 
 use super::format::ProofFile;
-use super::statement::Statement;
 use super::{ProofError, verify};
 
 fn vectors() -> PathBuf {

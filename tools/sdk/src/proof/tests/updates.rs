@@ -2,9 +2,9 @@
 
 use bytes::Bytes;
 use configtx::compute_update::compute_update;
-use configtx::identity::SigningIdentity;
 use configtx::update::Update;
 use fakeorderer::unsigned_envelope;
+use identity::SigningIdentity;
 use prost::Message;
 use protos::wire::common::{
     ConfigEnvelope, ConfigGroup, ConfigSignature, ConfigUpdate, ConfigUpdateEnvelope, ConfigValue,
@@ -86,7 +86,7 @@ fn organisation<'a>(root: &'a mut ConfigGroup, parent: &str, msp_id: &str) -> &'
     let mut groups = root.groups.get_mut(parent).unwrap().groups.values_mut();
     let has_id = |group: &&mut ConfigGroup| {
         let config = MspConfig::decode(group.values["MSP"].value.clone()).unwrap();
-        configtx::identity::msp_id(&config).unwrap() == msp_id
+        identity::msp_id(&config).unwrap() == msp_id
     };
     groups.find(has_id).unwrap()
 }

@@ -8,8 +8,8 @@ use std::sync::Arc;
 use client::consenters::check_host;
 use client::genesis::Member;
 use configtx::Bundle;
-use configtx::identity::Msp;
 use configtx::validator::consenters::{address, entries, has_same_key};
+use identity::Msp;
 use protos::wire::common::Consenter;
 use sdk::connection::Address;
 
