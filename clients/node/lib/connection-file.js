@@ -4,7 +4,7 @@
 const { X509Certificate, createPrivateKey } = require('node:crypto');
 const { dirname, resolve } = require('node:path');
 const { FileError } = require('./errors.js');
-const { BLOCK_BYTES_MAX, readFile } = require('./files.js');
+const { BLOCK_BYTES_MAX, readFile, readText } = require('./files.js');
 const { Block, isMalformed, sha256 } = require('./messages.js');
 const { Signer, readIdentity } = require('./signer.js');
 
@@ -59,11 +59,11 @@ const SCHEMA = {
  */
 function readConnectionFile(path) {
   try {
-    const settings = JSON.parse(
-      readFile(path)
-        .toString()
-        .replace(/^\uFEFF/, ''),
-    );
+    const text = readText(path).toString();
+    if (text.includes('\0')) {
+      throw new Error('found a NUL character, as in UTF-16 without a byte-order mark; save it as UTF-8 text');
+    }
+    const settings = JSON.parse(text);
     if (settings?.organizations) {
       throw new Error('this is a Fabric connection profile; write a connection file (docs/start.md)');
     }
@@ -139,7 +139,7 @@ function parseAddress(text) {
 /** @param {TlsFiles} files @param {string} folder */
 function loadTls(files, folder) {
   /** @param {string | undefined} file */
-  const read = (file) => (file ? readFile(resolve(folder, file)) : null);
+  const read = (file) => (file ? readText(resolve(folder, file)) : null);
   const [ca, certificate, key] = [read(files.ca), read(files.certificate), read(files.key)];
   if (!ca?.includes('CERTIFICATE-----')) throw new Error(`tls.ca: ${files.ca} has no PEM certificate`);
   if (!certificate !== !key) throw new Error('tls.certificate and tls.key must be specified together');

@@ -23,5 +23,22 @@ function readFile(path, bytesMax = TEXT_BYTES_MAX) {
   throw new Error(`${path} exceeds the limit of ${bytesMax >> 20} MiB`);
 }
 
+/**
+ * Converts a file with a byte-order mark, as Windows programs save it, to plain UTF-8.
+ * @param {string} path
+ * @returns {Buffer}
+ */
+function readText(path) {
+  const content = readFile(path);
+  const encoding = { fffe: 'utf-16le', feff: 'utf-16be' }[content.toString('hex', 0, 2)];
+  if (!encoding) return content.subarray(content.toString('hex', 0, 3) === 'efbbbf' ? 3 : 0);
+  try {
+    return Buffer.from(new TextDecoder(encoding, { fatal: true }).decode(content));
+  } catch (cause) {
+    throw new Error(`${path} is not valid UTF-16; save the file as UTF-8 text`, { cause });
+  }
+}
+
 exports.BLOCK_BYTES_MAX = BLOCK_BYTES_MAX;
 exports.readFile = readFile;
+exports.readText = readText;

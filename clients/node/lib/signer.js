@@ -4,7 +4,7 @@
 const { X509Certificate, createPrivateKey, randomBytes, sign, verify } = require('node:crypto');
 const { readdirSync } = require('node:fs');
 const { join } = require('node:path');
-const { readFile } = require('./files.js');
+const { readText } = require('./files.js');
 const { Message, encode, sha256 } = require('./messages.js');
 
 /** The group orders of the ECDSA curves that orderers accept. */
@@ -52,7 +52,7 @@ function parseFiles(folder, parse) {
   const names = readdirSync(folder).sort();
   return names.flatMap((name) => {
     try {
-      return [parse(readFile(join(folder, name)))];
+      return [parse(readText(join(folder, name)))];
     } catch {
       return [];
     }

@@ -17,7 +17,7 @@ from cryptography.hazmat.primitives.hashes import SHA256
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 
 from .errors import FileError
-from .files import BLOCK_BYTES_MAX, read_file
+from .files import BLOCK_BYTES_MAX, read_file, read_text
 from .messages import Block
 from .signer import Signer, read_identity
 
@@ -62,7 +62,9 @@ class ConnectionFile:
     def read(cls, path: Path) -> ConnectionFile:
         """Reads the connection file and the files that it refers to."""
         try:
-            settings = json.loads(read_file(path).decode("utf-8-sig"))
+            if b"\0" in (text := read_text(path)):
+                raise ValueError("found a NUL character, as in UTF-16 without a byte-order mark; save it as UTF-8 text")
+            settings = json.loads(text.decode())
             if isinstance(settings, dict) and "organizations" in settings:
                 raise ValueError("this is a Fabric connection profile; write a connection file (docs/start.md)")
             _validate(settings, SCHEMA, "")
@@ -142,7 +144,7 @@ def parse_address(text: str) -> str:
 
 
 def _load_tls(tls: dict[str, str], folder: Path) -> tuple[TlsPems, x509.Certificate | None]:
-    ca, key, chain = (read_file(folder / tls[one]) if tls.get(one) else None for one in ("ca", "key", "certificate"))
+    ca, key, chain = (read_text(folder / tls[one]) if tls.get(one) else None for one in ("ca", "key", "certificate"))
     if not ca or b"CERTIFICATE-----" not in ca:
         raise ValueError(f"tls.ca: {tls['ca']} has no PEM certificate")
     if key is None and chain is None:

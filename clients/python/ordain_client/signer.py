@@ -15,7 +15,7 @@ from cryptography.hazmat.primitives.asymmetric import ec, ed25519, utils
 from cryptography.hazmat.primitives.serialization import load_pem_private_key
 from cryptography.x509 import load_pem_x509_certificate
 
-from .files import read_file
+from .files import read_text
 from .messages import HeaderType, Message, encode
 
 CURVE_ORDERS = {
@@ -75,7 +75,7 @@ def _parse_files(folder: Path, parse: Callable[[bytes], Parsed]) -> Iterator[Par
     """Parses the files of a folder, and skips those that are unreadable or have other content."""
     for path in sorted(folder.iterdir()):
         try:
-            yield parse(read_file(path))
+            yield parse(read_text(path))
         except (OSError, TypeError, ValueError, UnsupportedAlgorithm):
             continue
 
