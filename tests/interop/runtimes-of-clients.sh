@@ -1,6 +1,6 @@
 #!/usr/bin/env bash
-# Tests the packages under gevent, eventlet, exit handlers, Jest, a minifier and strict TypeScript. In a runtime that
-# cannot work, the first call names the cause.
+# Tests the packages under gevent, eventlet, OpenTelemetry, exit handlers, Jest, a minifier and strict TypeScript. In a
+# runtime that cannot work, the first call names the cause.
 source lib/check.sh
 
 python=$(lib/python.sh)
@@ -12,10 +12,11 @@ program() {
     timeout 60 "$python" -B lib/runtimes/program.py "$1" "$INTEROP_QUICKSTART/connection.json"
 }
 
-for runtime in gevent gevent-after-import; do
+for runtime in gevent gevent-after-import opentelemetry; do
     works "$runtime" program $runtime
     equal "its transactions" "$(grep -c ^ordered <<<"$output")" 6
 done
+equal "tracebacks under OpenTelemetry" "$(grep -c Traceback <<<"$output")" 0
 fails "a fork under gevent" program gevent-fork
 matches "its error" "$output" '^RuntimeError: .*under gevent'
 works "a buffered log handler" program logging

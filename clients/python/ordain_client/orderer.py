@@ -5,8 +5,9 @@ from __future__ import annotations
 import math
 import secrets
 import time
-from collections.abc import Iterator
+from collections.abc import Generator, Iterator
 from contextlib import suppress
+from contextvars import copy_context
 from itertools import islice
 
 import grpc
@@ -250,8 +251,10 @@ class Orderer:
             connection, started = self._open(own), time.monotonic()
             method: grpc.UnaryStreamMultiCallable[bytes, bytes] = connection.unary_stream(path)
             call = method(request, timeout=timeout)
+        # OpenTelemetry wraps the call in a generator, whose span must not stay current in the caller's context.
+        context = copy_context()
         try:
-            for response in call:
+            while (response := context.run(next, call, None)) is not None:
                 own.heard_at, self.is_suspect = time.monotonic(), False
                 yield response
                 if own is not self._connections():
@@ -265,7 +268,7 @@ class Orderer:
             raise UnavailableError(f"the connection to {self.address} was lost") from error
         finally:
             if own is self._connections():
-                call.cancel()
+                context.run(call.close if isinstance(call, Generator) else call.cancel)
             else:
                 own.inherited.append(call)
 

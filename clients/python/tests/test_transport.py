@@ -9,6 +9,7 @@ import weakref
 from collections.abc import Iterator
 from concurrent.futures import ThreadPoolExecutor
 from contextlib import contextmanager
+from contextvars import ContextVar
 from queue import SimpleQueue
 from unittest.mock import Mock, patch
 
@@ -150,6 +151,29 @@ class LoggingTest(unittest.TestCase):
     def test_search_for_a_plain_copy_is_not_logged(self) -> None:
         with members(LOST, is_old=True) as (client, _), self.assertNoLogs("ordain_client"):
             self.assertRaises(UnknownOutcomeError, client.submit, "x")
+
+
+class TracingTest(unittest.TestCase):
+    def test_stream_in_a_generator_is_closed_and_keeps_its_span(self) -> None:
+        span, ended = ContextVar("span", default="application"), []
+
+        def traced(*_: object, **__: object) -> Iterator[bytes]:
+            """Like OpenTelemetry's interceptor."""
+            token = span.set("stream")
+            try:
+                yield from (b"", b"2", b"3")
+            finally:
+                span.reset(token)
+                ended.append(True)
+
+        connection = Mock(unary_stream=lambda _: traced)
+        with client_with() as client, patch.object(Orderer, "_connect", return_value=connection):
+            responses = client._chain.orderers[0]._call("/path", b"", 1)
+            self.assertEqual((next(responses), next(responses), span.get()), (b"", b"2", "application"))
+            with ThreadPoolExecutor(1) as other_thread:
+                self.assertEqual(other_thread.submit(list, responses).result(), [b"3"])
+            next(client._chain.orderers[0]._call("/path", b"", 1))
+        self.assertEqual(ended, [True, True])
 
 
 FORKS_WITH_HELD_LOCKS = """

@@ -15,6 +15,8 @@ if RUNTIME.startswith("gevent"):
     import_module("gevent.monkey").patch_all()
 if RUNTIME == "eventlet":
     import_module("eventlet").monkey_patch()
+if RUNTIME == "opentelemetry":
+    import_module("opentelemetry.instrumentation.grpc").GrpcInstrumentorClient().instrument()
 
 from ordain_client import Client
 
