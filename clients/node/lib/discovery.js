@@ -5,10 +5,12 @@ const { ConfigFile, isOlder } = require('./config-file.js');
 const { faultyMax } = require('./config.js');
 const { Endpoints, Selection } = require('./endpoints.js');
 const { within } = require('./gather.js');
+const { isMalformed } = require('./messages.js');
 const { CONNECT, Orderer, seek } = require('./orderer.js');
 
 /** @typedef {import('./connection-file.js').Connection} Connection */
 /** @typedef {import('./messages.js').Block} Block */
+/** @typedef {(orderer: Orderer) => Promise<unknown>} Test Rejects if the orderer is unusable. */
 
 /** Milliseconds between checks, and the longest delay that the first check adds to a call. */
 const INTERVAL = 2_000;
@@ -16,10 +18,12 @@ const INTERVAL = 2_000;
 /** Owns the connections. */
 class Discovery {
   /** @type {Map<string, Orderer>} Removed orderers stay open, because calls to them may be in flight. */
-  #known;
+  #known = new Map();
+  /** @type {Orderer[]} Changes in place. */
+  orderers = [];
   /** @type {Set<Orderer>} */
   #probing = new Set();
-  /** @type {Map<string, string | undefined>} The organisation whose CAs have last verified each address, if any. */
+  /** @type {Map<string, string | undefined>} The organisation whose CAs are tried first for each address, if any. */
   #vouching = new Map();
   #selection;
   #config;
@@ -41,15 +45,26 @@ class Discovery {
   constructor(file, newerConfig) {
     this.file = file;
     this.#selection = new Selection([...new Set(file.addresses)], file.ownNodes);
-    this.#known = new Map(this.#selection.used.map((address) => [address, new Orderer(address, file)]));
-    /** Changes in place. */
-    this.orderers = [...this.#known.values()];
     this.#config = file.genesis && new Endpoints(file.genesis, file.addresses);
     this.#selection.observe(this.#config?.addresses ?? []);
     if (file.genesis && file.genesisPath) {
       this.#configFile = new ConfigFile(file.genesis, file.genesisPath, file.addresses);
     }
     this.#newerConfig = newerConfig;
+    this.#chooseFirstCas();
+    this.#apply();
+  }
+
+  /** With the wrong CAs, too few orderers confirm a config, and the client must read all blocks before it. */
+  #chooseFirstCas() {
+    const [{ addresses, tls }, genesis] = [this.file, this.#config];
+    if (!genesis || !this.#configFile || !tls) return;
+    try {
+      this.#config = new Endpoints(this.#configFile.read().block, addresses);
+      this.#vouching = this.#config.likelyIssuers(addresses, tls.ca, genesis);
+    } catch (error) {
+      if (!isMalformed(error)) throw error;
+    }
   }
 
   close() {
@@ -94,7 +109,8 @@ class Discovery {
   async #tryOtherCas() {
     const failing = this.orderers.filter(({ isSuspect }) => isSuspect).map(({ address }) => address);
     const addresses = failing.filter((address) => this.#alternatives(address, this.file).length > 1);
-    if (!(await this.#responding(addresses, this.file)).length) return false;
+    // A ping needs no read access.
+    if (!(await this.#responding(addresses, this.file, (orderer) => orderer.ping())).length) return false;
     this.#apply();
     return true;
   }
@@ -242,23 +258,28 @@ class Discovery {
       }));
   }
 
-  /** @param {string[]} addresses @param {Connection} file */
-  async #responding(addresses, file) {
-    const results = await Promise.all(addresses.map((address) => this.#probe(address, file)));
+  /** @param {string[]} addresses @param {Connection} file @param {Test} test */
+  async #responding(
+    addresses,
+    file,
+    test = (orderer) => orderer.block(seek(file.signer, undefined, undefined, true), CONNECT),
+  ) {
+    const results = await Promise.all(addresses.map((address) => this.#probe(address, file, test)));
     return addresses.filter((_, index) => results[index]);
   }
 
-  /** @param {string} address @param {Connection} file */
-  async #probe(address, file) {
-    const newest = (/** @type {Orderer} */ orderer) =>
-      orderer.block(seek(file.signer, undefined, undefined, true), CONNECT);
+  /** @param {string} address @param {Connection} file @param {Test} test */
+  async #probe(address, file, test) {
     const deadline = performance.now() + CONNECT;
     for (const { id, settings } of this.#alternatives(address, file)) {
       // Other CAs do not help if the orderer is silent.
       if (this.isClosed || performance.now() >= deadline) break;
-      if (await this.#request(address, settings, newest).catch(() => false)) {
+      try {
+        await this.#request(address, settings, test);
         this.#vouching.set(address, id);
         return true;
+      } catch {
+        // The next CAs may verify the orderer.
       }
     }
     return false;

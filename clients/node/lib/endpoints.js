@@ -47,6 +47,15 @@ function validAddresses(texts) {
 /** @param {Message} addresses */
 const parse = (addresses) => validAddresses(addresses.all(1).map(String)).slice(0, ORG_ENDPOINTS_MAX);
 
+/**
+ * Ignores line endings, and the text between the certificates.
+ * @param {Buffer[]} pems
+ */
+function certificates(pems) {
+  const bodies = pems.join('\n').match(/-----BEGIN CERTIFICATE-----[^-]*/g) ?? [];
+  return new Set(bodies.map((body) => body.replace(/\s/g, '')));
+}
+
 /** The orderer endpoints of a verified config block. */
 class Endpoints {
   /** @type {string[]} */
@@ -160,6 +169,21 @@ class Endpoints {
     // On BFT, no organisation may vouch for another's node.
     const ids = new Set([...(this.#owners.get(key(address)) ?? []), ...(this.isBft ? [] : this.#cas.keys())]);
     return [...ids].map((id) => ({ id, cas: this.#cas.get(id) ?? [] })).filter(({ cas }) => cas.length);
+  }
+
+  /**
+   * The owner's MSP ID for each listed address at which the owner's CAs come before the file's CAs.
+   *
+   * A refreshed file lists the nodes of all organisations, but has the CA of only one. A CA that neither config has
+   * may be newer than both, or belong to a proxy, so it comes first.
+   * @param {string[]} listed @param {Buffer} fileCas @param {Endpoints} genesis
+   * @returns {Map<string, string | undefined>}
+   */
+  likelyIssuers(listed, fileCas, genesis) {
+    const known = [...this.#cas.values(), ...genesis.#cas.values()].flat();
+    if (!certificates([fileCas]).isSubsetOf(certificates(known))) return new Map();
+    const owners = (/** @type {string} */ address) => [...new Set(this.#owners.get(key(address)))];
+    return new Map(listed.filter((one) => owners(one).length === 1).map((one) => [one, owners(one)[0]]));
   }
 }
 

@@ -6,20 +6,24 @@ const { mkdtempSync, rmSync } = require('node:fs');
 const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
+const grpc = require('@grpc/grpc-js');
+const { RefusedError, UnavailableError } = require('../lib/errors.js');
 const { encode } = require('../lib/messages.js');
 const { ConfigFile } = require('../lib/config-file.js');
+const { Discovery } = require('../lib/discovery.js');
 const { Endpoints, Selection } = require('../lib/endpoints.js');
+const { Orderer } = require('../lib/orderer.js');
 const { raft, altered, configBlock } = require('./fixtures.js');
 
 const at = (ports) => [...ports].map((port) => `node:${port}`);
 
 /** Each digit is an address. Each word in `offered` is an organisation, whose MSP ID and CA are its index. */
-function endpoints(kind, consenters, offered) {
+function configOf(kind, consenters, offered, ca = String) {
   const value = (name, content) => encode({ 3: encode({ 1: name, 2: encode({ 2: content }) }) });
   const group = (name, parts) => encode({ 2: encode({ 1: name, 2: Buffer.concat(parts) }) });
   const repeated = (items) => Buffer.concat(items.map((item) => encode({ 1: item })));
   const orgs = offered.split(' ').map((ports, org) => {
-    const msp = value('MSP', encode({ 2: encode({ 1: `${org}`, 9: `${org}` }) }));
+    const msp = value('MSP', encode({ 2: encode({ 1: `${org}`, 9: ca(org) }) }));
     return group(`${org}`, [msp, value('Endpoints', repeated(at(ports)))]);
   });
   const ports = [...consenters].map(Number);
@@ -27,8 +31,72 @@ function endpoints(kind, consenters, offered) {
   const mapping = repeated(ports.map((port, org) => encode({ 2: 'node', 3: port, 4: `${org}` })));
   const values = [value('ConsensusType', encode({ 1: kind, 2: metadata })), value('Orderers', mapping)];
   const config = encode({ 1: encode({ 2: group('Orderer', [...orgs, ...values]) }) });
-  return new Endpoints(altered(configBlock(config), { number: 1 }), []);
+  return altered(configBlock(config), { number: 1 });
 }
+
+const endpoints = (kind, consenters, offered) => new Endpoints(configOf(kind, consenters, offered), []);
+
+const pem = (names, newline = '\n') =>
+  [...names].map((one) => ['-----BEGIN CERTIFICATE-----', one, '-----END CERTIFICATE-----', ''].join(newline)).join('');
+
+/** A new client of the addresses 1 to 4 and 9. Each letter is a CA, and the genesis block has 'abcd'. */
+function started(context, kind, offered, fileCas, savedCas) {
+  const folder = mkdtempSync(join(tmpdir(), 'cas-'));
+  context.after(() => rmSync(folder, { recursive: true }));
+  const config = (cas) => configOf(kind, '1234', offered, (org) => pem(cas[org]));
+  const [genesis, genesisPath] = [config('abcd'), join(folder, 'genesis.block')];
+  if (savedCas) new ConfigFile(genesis, genesisPath, []).write(config(savedCas), [], false);
+  const tls = { ca: Buffer.from(pem(fileCas, '\r\n')), certificate: null, key: null };
+  const file = { signer: { envelope() {} }, addresses: at('12349'), tls, genesis, genesisPath, reload() {} };
+  return new Discovery(file, () => Promise.reject(new RefusedError('forbidden')));
+}
+
+/** Returns the CAs of each connection that is created, as letters. */
+function recordCas(context) {
+  const created = [];
+  context.mock.method(grpc.credentials, 'createSsl', (ca) => {
+    created.push(`${ca}`.match(/^\w$/gm).join(''));
+    return grpc.credentials.createInsecure();
+  });
+  return created;
+}
+
+test('a listed endpoint starts with the CAs of its owner', (context) => {
+  const created = recordCas(context);
+  for (const [fileCas, savedCas, expected] of [
+    ['a', '', 'a b c d a'],
+    ['a', 'wxcd', 'w x c d a'],
+    ['w', 'wxcd', 'w x c d w'],
+    ['w', '', 'w w w w w'],
+    ['aw', '', 'aw aw aw aw aw'],
+  ]) {
+    for (const kind of ['BFT', 'etcdraft']) {
+      started(context, kind, '1 2 3 4', fileCas, savedCas).close();
+      assert.equal(created.splice(0).join(' '), expected);
+    }
+  }
+});
+
+test('an address with two owners starts with the CAs of the file', (context) => {
+  const created = recordCas(context);
+  started(context, 'etcdraft', '12 2 3 4', 'b').close();
+  assert.equal(created[1], 'b');
+});
+
+test('an identity without read access finds the right CAs', async (context) => {
+  const created = recordCas(context);
+  const discovery = started(context, 'etcdraft', '1 29 3 4', 'a');
+  assert.equal(created.splice(0)[4], 'b');
+  const proxy = Object.assign(discovery.orderers[4], { isSuspect: true });
+  context.mock.method(Orderer.prototype, 'block', () => Promise.reject(new RefusedError('forbidden')));
+  context.mock.method(Orderer.prototype, 'ping', async () => {
+    if (created.at(-1) !== 'a') throw new UnavailableError('wrong CA');
+  });
+  const use = context.mock.method(proxy, 'use');
+  await discovery.poll();
+  discovery.close();
+  assert.equal(`${use.mock.calls.at(-1).arguments[0].tls.ca}`, pem('a', '\r\n'));
+});
 
 test('an organisation gets one vote and displaces nobody', () => {
   for (const [kind, consenters, offered, expected, cas] of [

@@ -2,11 +2,12 @@ export { Discovery };
 import { CONNECT, Orderer, seek } from './orderer.js';
 export type Connection = import('./connection-file.js').Connection;
 export type Block = import('./messages.js').Block;
+export type Test = (orderer: Orderer) => Promise<unknown>;
 /** Owns the connections. */
 declare class Discovery {
     #private;
     file: import("./connection-file.js").Connection;
-    /** Changes in place. */
+    /** @type {Orderer[]} Changes in place. */
     orderers: Orderer[];
     isClosed: boolean;
     /**

@@ -54,6 +54,15 @@ declare class Endpoints {
         id: string;
         cas: Buffer<ArrayBufferLike>[];
     }[];
+    /**
+     * The owner's MSP ID for each listed address at which the owner's CAs come before the file's CAs.
+     *
+     * A refreshed file lists the nodes of all organisations, but has the CA of only one. A CA that neither config has
+     * may be newer than both, or belong to a proxy, so it comes first.
+     * @param {string[]} listed @param {Buffer} fileCas @param {Endpoints} genesis
+     * @returns {Map<string, string | undefined>}
+     */
+    likelyIssuers(listed: string[], fileCas: Buffer, genesis: Endpoints): Map<string, string | undefined>;
 }
 /** The addresses that a client uses. */
 declare class Selection {

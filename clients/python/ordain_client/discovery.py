@@ -18,6 +18,7 @@ from .config_file import ConfigFile, rank
 from .connection_file import ConnectionFile
 from .endpoints import Endpoints, Selection
 from .errors import ClientError
+from .loop import launch
 from .messages import Block
 from .orderer import CONNECT, Orderer, only_block, seek
 from .signer import Signer
@@ -27,6 +28,8 @@ INTERVAL = 2.0
 """Seconds between checks, and the longest delay that the first check adds to a call."""
 
 Result = TypeVar("Result")
+Test = Callable[[str, ConnectionFile], bool]
+"""Whether an address works with these settings."""
 
 
 class Discovery:
@@ -35,13 +38,13 @@ class Discovery:
     def __init__(self, file: ConnectionFile, newer_config: Callable[[int], Block | None]) -> None:
         self.file = file
         # Removed orderers stay open, because calls to them may be in flight.
-        self._known = {address: Orderer(address, file) for address in dict.fromkeys(file.addresses)}
-        self.orderers = list(self._known.values())
+        self._known: dict[str, Orderer] = {}
+        self.orderers: list[Orderer] = []
         """Changes in place."""
         self._vouching: dict[str, bytes | None] = {}
-        """The MSP ID of the organisation whose CAs have last verified each address, or None for the file's CAs."""
+        """The MSP ID of the organisation whose CAs are tried first for each address, or None for the file's CAs."""
         self._probing: set[Orderer] = set()
-        self._selection = Selection(list(self._known), file.own_nodes)
+        self._selection = Selection(list(dict.fromkeys(file.addresses)), file.own_nodes)
         self._config = Endpoints(file.genesis, file.addresses) if file.genesis else None
         self._selection.observe(self._config.addresses if self._config else [])
         self._config_file: ConfigFile | None = None
@@ -56,6 +59,16 @@ class Discovery:
         """By process ID, because a check does not continue in a forked child."""
         self.is_closed = False
         self._lock = PerProcess(threading.Lock)
+        self._choose_first_cas()
+        self._apply()
+
+    def _choose_first_cas(self) -> None:
+        """With the wrong CAs, too few orderers confirm a config, and the client must read all blocks before it."""
+        file, genesis = self.file, self._config
+        if genesis and self._config_file and file.tls_pems:
+            with suppress(ValueError):
+                self._config = Endpoints(self._config_file.read().block, file.addresses)
+                self._vouching |= self._config.likely_issuers(file.addresses, file.tls_pems[0], genesis)
 
     def close(self) -> None:
         """Closes all connections."""
@@ -171,7 +184,8 @@ class Discovery:
     def _try_other_cas(self) -> bool:
         """An orderer may fail because it has a certificate from a new CA. Returns whether one responds again."""
         failing = [orderer.address for orderer in list(self.orderers) if orderer.is_suspect]
-        if not self._responding([one for one in failing if len(self._alternatives(one, self.file)) > 1], self.file):
+        addresses = [address for address in failing if len(self._alternatives(address, self.file)) > 1]
+        if not self._responding(addresses, self.file, self._responds_to_ping):
             return False
         self._apply()
         return True
@@ -218,15 +232,15 @@ class Discovery:
         found |= {msp_id: file.only_trusting(cas) for msp_id, cas in learned.items()}
         return dict(sorted(found.items(), key=lambda item: item[0] != likeliest))
 
-    def _responding(self, addresses: list[str], file: ConnectionFile) -> list[str]:
-        probes = {address: spawn(partial(self._probe, address, file)) for address in addresses}
+    def _responding(self, addresses: list[str], file: ConnectionFile, test: Test | None = None) -> list[str]:
+        probes = {address: spawn(partial(self._probe, address, file, test or self._responds)) for address in addresses}
         return [address for address, probe in probes.items() if probe.result()]
 
-    def _probe(self, address: str, file: ConnectionFile) -> bool:
+    def _probe(self, address: str, file: ConnectionFile, test: Test) -> bool:
         deadline = time.monotonic() + CONNECT
         for msp_id, settings in self._alternatives(address, file).items():
             # Other CAs do not help if the orderer is silent.
-            if time.monotonic() < deadline and self._responds(address, settings):
+            if time.monotonic() < deadline and test(address, settings):
                 self._vouching[address] = msp_id
                 return True
         return False
@@ -234,6 +248,10 @@ class Discovery:
     def _responds(self, address: str, file: ConnectionFile) -> bool:
         newest = seek(file.signer, None, None, best_effort=True)
         return bool(self._request(address, file, lambda orderer: only_block(orderer.deliver(newest, CONNECT))))
+
+    def _responds_to_ping(self, address: str, file: ConnectionFile) -> bool:
+        """Unlike `_responds`, this needs no read access."""
+        return bool(self._request(address, file, lambda orderer: launch(orderer.ping()).result() or True))
 
     def _request(self, address: str, file: ConnectionFile, request: Callable[[Orderer], Result]) -> Result | None:
         """Uses a new connection. Returns None after an error."""

@@ -7,6 +7,7 @@ organisations have agreed, determine how many endpoints it gets.
 from __future__ import annotations
 
 import math
+import re
 from contextlib import suppress
 from typing import NamedTuple
 
@@ -43,6 +44,11 @@ def _parse(addresses: Message) -> list[str]:
 
 def _consenter_key(host: str, port: int) -> str:
     return _key(f"[{host}]:{port}" if ":" in host and "[" not in host else f"{host}:{port}")
+
+
+def _certificates(pem: bytes) -> set[bytes]:
+    """Ignores line endings, and the text between the certificates."""
+    return {b"".join(body.split()) for body in re.findall(rb"-----BEGIN CERTIFICATE-----([^-]*)", pem)}
 
 
 class Offer(NamedTuple):
@@ -131,6 +137,18 @@ class Endpoints:
         # On BFT, no organisation may vouch for another's node.
         msp_ids = [*self._owners.get(_key(address), []), *([] if self.is_bft else self._cas)]
         return {msp_id: self._cas[msp_id] for msp_id in msp_ids if msp_id in self._cas}
+
+    def likely_issuers(self, listed: list[str], file_cas: bytes, genesis: Endpoints) -> dict[str, bytes]:
+        """The owner's MSP ID for each listed address at which the owner's CAs come before the file's CAs.
+
+        A refreshed file lists the nodes of all organisations, but has the CA of only one. A CA that neither config has
+        may be newer than both, or belong to a proxy, so it comes first.
+        """
+        known = b"\n".join(ca for config in (self, genesis) for cas in config._cas.values() for ca in cas)
+        if not _certificates(file_cas) <= _certificates(known):
+            return {}
+        owners = {address: set(self._owners.get(_key(address), [])) for address in listed}
+        return {address: msp_ids.pop() for address, msp_ids in owners.items() if len(msp_ids) == 1}
 
 
 class Selection:

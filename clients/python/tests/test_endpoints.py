@@ -1,16 +1,19 @@
 """The selection of endpoints from a config."""
 
 import unittest
+from collections.abc import Callable
 from dataclasses import replace
 from pathlib import Path
 from tempfile import TemporaryDirectory
 from unittest.mock import patch
 
+from ordain_client import RefusedError, UnavailableError
 from ordain_client.config_file import ConfigFile
 from ordain_client.connection_file import ConnectionFile
 from ordain_client.discovery import Discovery
 from ordain_client.endpoints import Endpoints, Selection
-from ordain_client.messages import encode
+from ordain_client.messages import Block, encode
+from ordain_client.orderer import Orderer
 from ordain_client.signer import Signer
 
 from .fixtures import RAFT, USER, config_block
@@ -21,6 +24,10 @@ def at(ports: str) -> list[str]:
 
 
 def endpoints(kind: str, consenters: str, offered: str) -> Endpoints:
+    return Endpoints(config_of(kind, consenters, offered), [])
+
+
+def config_of(kind: str, consenters: str, offered: str, ca: Callable[[int], str] = str) -> Block:
     """Each digit is an address. Each word in `offered` is an organisation, whose MSP ID and CA are its index."""
 
     def value(name: str, content: bytes) -> bytes:
@@ -28,14 +35,66 @@ def endpoints(kind: str, consenters: str, offered: str) -> Endpoints:
 
     group = raft = bft = b""
     for org, (port, ports) in enumerate(zip(consenters, offered.split(), strict=True)):
-        msp = value("MSP", encode({2: encode({1: str(org), 9: str(org)})}))
+        msp = value("MSP", encode({2: encode({1: str(org), 9: ca(org)})}))
         addresses = value("Endpoints", b"".join(encode({1: one}) for one in at(ports)))
         group += encode({2: encode({1: str(org), 2: msp + addresses})})
         raft += encode({1: encode({1: "node", 2: int(port)})})
         bft += encode({1: encode({2: "node", 3: int(port), 4: str(org)})})
     group += value("ConsensusType", encode({1: kind, 2: raft})) + value("Orderers", bft)
     config = encode({1: encode({2: encode({2: encode({1: "Orderer", 2: group})})})})
-    return Endpoints(replace(config_block(config), number=1), [])
+    return replace(config_block(config), number=1)
+
+
+def pem(names: str, newline: str = "\n") -> str:
+    return "".join(newline.join(["-----BEGIN CERTIFICATE-----", one, "-----END CERTIFICATE-----", ""]) for one in names)
+
+
+def started(kind: str, offered: str, file_cas: str, saved_cas: str = "") -> Discovery:
+    """A new client of the addresses 1 to 4 and 9. Each letter is a CA, and the genesis block has "abcd"."""
+    genesis = config_of(kind, "1234", offered, lambda org: pem("abcd"[org]))
+    with TemporaryDirectory() as folder:
+        path, pems = Path(folder, "genesis.block"), (pem(file_cas, "\r\n").encode(), None, None)
+        if saved_cas:
+            saved = config_of(kind, "1234", offered, lambda org: pem(saved_cas[org]))
+            ConfigFile(genesis, path, []).write(saved, [], may_roll_back=False)
+        file = ConnectionFile(Signer("test", USER, b""), at("12349"), None, None, genesis, None, pems)
+        return Discovery(replace(file, genesis_path=path), lambda _: None)
+
+
+def trusted(orderer: Orderer) -> str:
+    assert orderer._file.tls_pems
+    return "".join(line for line in orderer._file.tls_pems[0].decode().splitlines() if len(line) == 1)
+
+
+class FirstCasTest(unittest.TestCase):
+    def test_listed_endpoint_starts_with_the_cas_of_its_owner(self) -> None:
+        for file_cas, saved_cas, expected in [
+            ("a", "", "a b c d a"),
+            ("a", "wxcd", "w x c d a"),
+            ("w", "wxcd", "w x c d w"),
+            ("w", "", "w w w w w"),
+            ("aw", "", "aw aw aw aw aw"),
+        ]:
+            for kind in ("BFT", "etcdraft"):
+                with self.subTest(kind=kind, file_cas=file_cas, saved_cas=saved_cas):
+                    orderers = started(kind, "1 2 3 4", file_cas, saved_cas).orderers
+                    self.assertEqual(" ".join(map(trusted, orderers)), expected)
+
+    def test_address_with_two_owners_starts_with_the_cas_of_the_file(self) -> None:
+        self.assertEqual(trusted(started("etcdraft", "12 2 3 4", "b").orderers[1]), "b")
+
+    def test_identity_without_read_access_finds_the_right_cas(self) -> None:
+        async def ping(orderer: Orderer) -> None:
+            if trusted(orderer) != "a":
+                raise UnavailableError
+
+        discovery = started("etcdraft", "1 29 3 4", "a")
+        proxy = discovery.orderers[4]
+        proxy.is_suspect = True
+        self.assertEqual(trusted(proxy), "b")
+        with patch.object(Orderer, "ping", ping), patch.object(Orderer, "deliver", side_effect=RefusedError):
+            discovery._try_other_cas()
+        self.assertEqual(trusted(proxy), "a")
 
 
 class EndpointsTest(unittest.TestCase):
