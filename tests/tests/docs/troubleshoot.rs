@@ -7,11 +7,13 @@ use std::path::{Path, PathBuf};
 
 const PAGES: [&str; 2] = ["docs/operating/troubleshoot.md", "docs/operating/runbooks.md"];
 /// Source folders that contain messages.
-const SOURCES: [&str; 7] = [
+const SOURCES: [&str; 9] = [
     "orderer/src",
     "consensus/src",
     "ledger/src",
+    "identity/src",
     "configtx/src",
+    "node-api/src",
     "server-kit",
     "tools",
     "agent",

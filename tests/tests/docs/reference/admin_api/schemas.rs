@@ -6,8 +6,8 @@ use crate::reference::{comment_above, read};
 
 const SOURCES: [&str; 3] = [
     "orderer/src/api/admin/reply.rs",
-    "tools/sdk/src/participation/keys.rs",
-    "tools/sdk/src/participation/report.rs",
+    "node-api/src/participation/keys.rs",
+    "node-api/src/participation/report.rs",
 ];
 
 pub(super) fn all() -> Value {
