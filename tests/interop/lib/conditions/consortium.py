@@ -14,6 +14,7 @@ from cryptography import x509
 from cryptography.hazmat.primitives import hashes, serialization
 from cryptography.hazmat.primitives.asymmetric import ec
 from network import ORDAIN, ORDERER, Network, Process, node_ports, wait
+from saved import TX_ID, drivers
 from table import READS, Clients, console
 
 
@@ -106,6 +107,21 @@ def own_node_down(network: Consortium) -> None:
         network.succeed(command.format(running.ids[0]))
 
 
+def refreshed_file(network: Consortium) -> None:
+    """The file lists all nodes and one CA. New clients use the right CA for each node at the first attempt."""
+
+    def failed_handshakes() -> list[int]:
+        return [node.output().count("TLS handshake failed") for node in network.nodes.values()]
+
+    before = failed_handshakes()
+    network.succeed("config fetch --refresh")
+    for client in drivers(network, "submit"):
+        client.send("x")
+        client.expect(TX_ID)
+        assert "CERTIFICATE_VERIFY_FAILED" not in client.output(), client
+    assert failed_handshakes() == before, [str(node) for node in network.nodes.values()]
+
+
 def second_channel(network: Consortium) -> None:
     network.succeed("channel create second --plan ../second.plan")
     for org in network.nodes.keys() - {0}:
@@ -183,7 +199,7 @@ def certificates(network: Consortium) -> None:
 
 
 def main(consensus: str, *names: str) -> None:
-    every = [health, own_node_down, second_channel, follower, new_cas, rejoin, certificates]
+    every = [health, own_node_down, refreshed_file, second_channel, follower, new_cas, rejoin, certificates]
     cases = {case.__name__: case for case in every}
     for name in names or cases:
         with ExitStack() as cleanup:

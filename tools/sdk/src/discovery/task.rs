@@ -64,6 +64,7 @@ struct Task {
 
 impl Task {
     async fn run(mut self, ready: watch::Sender<bool>) -> Option<()> {
+        self.trust_saved_cas()?;
         let is_current = self.learn(FIRST_PROBE_TIMEOUT).await?;
         if !is_current {
             self.learn(FIRST_PROBE_TIMEOUT).await?;
@@ -86,6 +87,18 @@ impl Task {
                 learned_at = Instant::now();
             }
         }
+    }
+
+    /// A refreshed file lists the nodes of all organisations, but has the CA of only one. Too few orderers would then
+    /// confirm the config, and the client would read all headers before it. Returns `None` if the client was dropped.
+    fn trust_saved_cas(&mut self) -> Option<()> {
+        let channel = self.newest.upgrade()?;
+        if let Some(genesis) = &self.genesis {
+            let saved = channel.saved_config_or(genesis).config;
+            let config = Endpoints::from_config(&saved.bundle, &self.selection.listed);
+            self.apply(&channel, &config);
+        }
+        Some(())
     }
 
     /// Applies the newest config. Returns false if only an earlier config was available and has led to other orderers,
@@ -123,22 +136,20 @@ impl Task {
                 )
             };
         }
-        let endpoints: Vec<_> = self
-            .selection
-            .used
-            .iter()
-            .map(|address| self.endpoint(&config, address))
-            .collect();
+        let has_changed = self.apply(&channel, &config);
+        Some(is_current || !has_changed)
+    }
+
+    /// Uses the selected orderers with the CAs of `config`. Returns whether that needed a successor.
+    fn apply(&mut self, channel: &Channel, config: &Endpoints) -> bool {
+        let used = self.selection.used.iter();
+        let endpoints: Vec<_> = used.map(|address| self.endpoint(config, address)).collect();
         if endpoints == self.endpoints {
-            return Some(true);
+            return false;
         }
         self.endpoints = endpoints;
-        self.replace(
-            &channel,
-            channel.signer.clone(),
-            channel.certificate_files.clone(),
-        );
-        Some(is_current)
+        self.replace(channel, channel.signer.clone(), channel.certificate_files.clone());
+        true
     }
 
     /// Does both concurrently, because each may wait for a silent orderer. Returns the connection errors.
@@ -301,6 +312,7 @@ async fn may_have_new_config(channel: &Channel, known: u64) -> bool {
 #[cfg(test)]
 mod tests {
     use super::*;
+    use crate::connection_file::TlsFiles;
     use crate::fake_orderer::connection_file;
     use crate::{Client, Options};
 
@@ -312,5 +324,28 @@ mod tests {
         let file = connection_file(folder.path(), socket.local_addr().unwrap());
         let client = Client::new(&file, Options::default()).unwrap();
         assert!(may_have_new_config(&client.current().channel, 0).await);
+    }
+
+    #[tokio::test]
+    async fn cas_of_the_known_config_apply_before_any_response() {
+        let vectors = concat!(env!("CARGO_MANIFEST_DIR"), "/../../tests/vectors/ecdsa");
+        let silent = tokio::net::TcpListener::bind("127.0.0.1:0").await.unwrap();
+        let folder = tempfile::tempdir().unwrap();
+        let genesis = folder.path().join("genesis.block");
+        std::fs::copy(format!("{vectors}/chain/raft-three/o1-000.block"), &genesis).unwrap();
+        let mut file = connection_file(folder.path(), silent.local_addr().unwrap());
+        (file.channel, file.genesis) = ("raft-three".into(), Some(genesis));
+        let other_org = format!("{vectors}/crypto/peerOrganizations/org1.vec.test");
+        file.tls = Some(TlsFiles {
+            ca: format!("{other_org}/tlsca/tlsca.org1.vec.test-cert.pem").into(),
+            certificate: None,
+            key: None,
+            server_name: None,
+        });
+        let client = Client::new(&file, Options::default()).unwrap();
+        let channel = client.current().channel.clone();
+        let _is_ready = start(&channel);
+        let _first_connection = silent.accept().await.unwrap();
+        assert!(channel.replacement().is_some());
     }
 }
