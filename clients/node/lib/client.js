@@ -6,10 +6,11 @@ const { Call } = require('./call.js');
 const { Chain } = require('./chain.js');
 const { readConnectionFile } = require('./connection-file.js');
 const { Cursor, formatPosition, keepWindow, parsePosition, positionLost, readRecords } = require('./cursor.js');
+const { Filters } = require('./earlier.js');
 const { ClosedError, RefusedError, UntrustedError } = require('./errors.js');
 const { fetchProof } = require('./prover.js');
-const { Repeats } = require('./repeats.js');
 const { isSaved, originOf, readChannelHeader, restore } = require('./saved.js');
+const { endHeight } = require('./search.js');
 const { stoppable } = require('./stoppable.js');
 const { Submitter } = require('./submission.js');
 const { transactions } = require('./transaction.js');
@@ -27,10 +28,9 @@ class Client {
   #submissions = new Window();
   #reads = new Window();
   #proofs = new Window(PROOFS_MAX);
-  /** Lets a stream continue after an earlier one without reading the blocks before its position again. */
-  #lastWindow = new Repeats();
-  /** @type {{ position: string, window: Promise<Repeats> } | undefined} */
-  #reread;
+  #filters = new Filters((first, end) =>
+    this.#withTransactions(this.#chain.blocks(first, end, this.#patience, { untilPruned: true })),
+  );
 
   /**
    * Reads a connection file. `patience` is the timeout in milliseconds for any call that makes no progress.
@@ -56,7 +56,11 @@ class Client {
     this.close();
   }
 
-  /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
+  /**
+   * Returns the number of blocks in the channel. Following from this number delivers only new transactions.
+   *
+   * Rejects with UnavailableError if the orderers that respond may all lack the newest blocks.
+   */
   async height() {
     return this.#height();
   }
@@ -65,9 +69,9 @@ class Client {
   async #height(signal) {
     const attempt = () => {
       signal?.throwIfAborted();
-      return this.#chain.newest();
+      return endHeight(this.#chain);
     };
-    return (await this.#read((deadline) => deadline.retry(attempt))).newest.number + 1;
+    return this.#read((deadline) => deadline.retry(attempt));
   }
 
   /**
@@ -156,8 +160,8 @@ class Client {
    * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
    * block below that height. If the client is closed earlier, it throws ClosedError.
    *
-   * A transaction that repeats one of the previous 200,000 is skipped, unless `dropRepeats` is false. They include the
-   * transactions before a position, which are read again, and before a cursor, which saves them.
+   * A transaction that repeats an earlier one is skipped, also one from before `start`, unless `dropRepeats` is false.
+   * Only the previous 200,000 count for a transaction that this project's libraries have not signed.
    *
    * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
    * @param {number | string | Cursor} [start]
@@ -178,22 +182,25 @@ class Client {
     const { first, place } = readStart(start, channel);
     if (place && place.channel !== channel) throw new UntrustedError(`the cursor belongs to channel ${place.channel}`);
     const blocks = await this.#blocks(first, options.until, { mustExist: typeof start === 'string', signal });
-    let window;
-    for await (const { block, found } of this.#withTransactions(blocks)) {
-      const isResumed = place?.block === block.number;
-      if (isResumed && block.hash().toString('hex') !== place.hash) {
-        throw positionLost(`block ${block.number} has another hash`);
+    let filter;
+    try {
+      for await (const { block, found } of this.#withTransactions(blocks)) {
+        const isResumed = place?.block === block.number;
+        if (isResumed && block.hash().toString('hex') !== place.hash) {
+          throw positionLost(`block ${block.number} has another hash`);
+        }
+        signal.throwIfAborted();
+        if (options.dropRepeats !== false) filter ??= this.#openFilter(start, place, block);
+        for (const transaction of found) {
+          const isProcessed = isResumed && transaction.place.index <= place.index;
+          if (filter ? !(await filter.isNew(transaction, block, isProcessed)) : isProcessed) continue;
+          if (filter) this.#filters.share(filter.window);
+          yield transaction;
+        }
+        if (filter) this.#filters.share(filter.window, block);
       }
-      try {
-        if (options.dropRepeats !== false) window ??= await this.#openWindow(start, place, signal);
-      } catch (error) {
-        if (error instanceof ClosedError && options.until === undefined) return;
-        throw error;
-      }
-      for (const transaction of found) {
-        const { index } = transaction.place;
-        if (!window?.isRepeat(transaction, block) && (!isResumed || index > place.index)) yield transaction;
-      }
+    } catch (error) {
+      if (!(error instanceof ClosedError && options.until === undefined)) throw error;
     }
   }
 
@@ -206,39 +213,15 @@ class Client {
     }
   }
 
-  /** @param {number | string | Cursor} start @param {Place | undefined} place @param {AbortSignal} signal */
-  async #openWindow(start, place, signal) {
-    const cursor = start instanceof Cursor ? start : undefined;
-    const window = place ? await this.#windowAt(place, cursor) : new Repeats();
-    signal.throwIfAborted();
-    if (cursor) keepWindow(cursor, window);
-    // A stream from a later block does not know the transactions before that block.
-    if (place || cursor || start === 0) this.#lastWindow = window;
-    return window;
-  }
-
-  /** @param {Place} place @param {Cursor | undefined} cursor */
-  async #windowAt(place, cursor) {
-    const position = formatPosition(place);
-    const saved = cursor && Repeats.at(position, readRecords(cursor));
-    return saved ?? Repeats.at(position, this.#lastWindow.records) ?? this.#rebuild(position, place.block);
-  }
-
   /**
-   * A rebuild outlasts its stream. Otherwise, a program that follows with a timeout might never finish one.
-   * @param {string} position @param {number} block
+   * @param {number | string | Cursor} start @param {Place | undefined} place
+   * @param {import('./messages.js').Block} first
    */
-  async #rebuild(position, block) {
-    /** @type {import('./repeats.js').Read} */
-    const read = (first, end) =>
-      this.#withTransactions(this.#chain.blocks(first, end, this.#patience, { untilPruned: true }));
-    if (this.#reread?.position !== position) this.#reread = { position, window: Repeats.before(block, read) };
-    try {
-      return new Repeats((await this.#reread.window).records);
-    } catch (error) {
-      this.#reread = undefined;
-      throw error;
-    }
+  #openFilter(start, place, first) {
+    const cursor = start instanceof Cursor ? start : undefined;
+    const filter = this.#filters.open(first, place && formatPosition(place), place && cursor && readRecords(cursor));
+    if (cursor) keepWindow(cursor, filter.window);
+    return filter;
   }
 
   /** @param {number} first @param {FollowOptions['until']} until @param {import('./chain.js').ReadOptions} options */

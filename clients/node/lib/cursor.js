@@ -1,19 +1,24 @@
 'use strict';
 // The position of an application in the chain, as a string or in a file that survives a crash.
 
+const { randomUUID } = require('node:crypto');
 const {
   closeSync,
   existsSync,
   fchownSync,
   fstatSync,
   fsyncSync,
+  lstatSync,
   openSync,
   readSync,
+  readlinkSync,
+  realpathSync,
   renameSync,
+  rmSync,
   statSync,
   writeFileSync,
 } = require('node:fs');
-const { dirname } = require('node:path');
+const { basename, dirname, isAbsolute, join } = require('node:path');
 const { FileError, PositionLostError } = require('./errors.js');
 const { readFile } = require('./files.js');
 const { KEPT_MAX, RECORD, WINDOW, endOf } = require('./repeats.js');
@@ -24,6 +29,12 @@ const { KEPT_MAX, RECORD, WINDOW, endOf } = require('./repeats.js');
  */
 
 const POSITION = /^([^:]+):(0|[1-9][0-9]{0,14}):(0|[1-9][0-9]{0,14}):([0-9a-f]{64})$/;
+/** A cursor that is overwritten keeps this size, which a disk writes atomically. */
+const SECTOR = 512;
+/** The file is mounted, its directory is not writable, or another process has taken the temporary file. */
+const IRREPLACEABLE = ['EBUSY', 'EXDEV', 'EROFS', 'EACCES', 'EPERM', 'ENOENT'];
+/** As in Linux. */
+const LINKS_MAX = 40;
 
 /** @param {Place} place */
 function formatPosition({ channel, block, index, hash }) {
@@ -63,14 +74,21 @@ class Cursor {
 
   /**
    * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
+   *
+   * Throws FileError if the file is invalid or cannot be saved. Symbolic links are resolved now.
    * @param {string} path
    */
   constructor(path) {
     if (typeof path !== 'string') throw new TypeError(`a cursor needs the path of its file, not ${typeof path}`);
-    this.#path = path;
-    seenFiles.set(this, { path: `${path}.seen` });
+    this.#path = saving(path, () => resolveLinks(path));
+    seenFiles.set(this, { path: saving(path, () => resolveLinks(`${this.#path}.seen`)) });
+    this.#readPlace();
+    saving(path, () => rehearseSave(this.#path));
+  }
+
+  #readPlace() {
     try {
-      this.place = JSON.parse(readFile(path).toString());
+      this.place = JSON.parse(readFile(this.#path).toString());
     } catch (error) {
       if (!hasCode(error, 'ENOENT')) throw this.#wrong(error);
       return;
@@ -88,15 +106,20 @@ class Cursor {
   save(transaction) {
     if (!transaction?.place?.hash) throw new TypeError('a cursor saves a transaction from follow()');
     // The window comes first, so that it includes the cursor's position after any crash.
-    this.#saveWindow(formatPosition(transaction.place));
-    replace(this.#path, JSON.stringify(transaction.place), this.#path);
+    try {
+      this.#saveWindow(formatPosition(transaction.place));
+    } catch (error) {
+      // Without that file, a stream reads the earlier blocks instead.
+      if (!Object(error).syscall) throw error;
+    }
+    saving(this.#path, () => write(this.#path, JSON.stringify(transaction.place)));
     this.place = transaction.place;
   }
 
   /** @param {string} position */
   #saveWindow(position) {
     const seen = seenFiles.get(this);
-    if (!seen?.window) return;
+    if (!seen?.window?.isComplete) return;
     const { records } = seen.window;
     const [end, saved] = [endOf(records, position), this.place ? endOf(records, formatPosition(this.place)) : 0];
     const [last, added] = [records.subarray(saved - RECORD, saved), records.subarray(saved, end)];
@@ -128,6 +151,68 @@ function readRecords(cursor) {
 }
 
 /**
+ * @template Result
+ * @param {string} path @param {() => Result} work
+ */
+function saving(path, work) {
+  try {
+    return work();
+  } catch (cause) {
+    throw new FileError(`cannot save cursor ${path}: ${cause}; use an existing, writable directory`, { cause });
+  }
+}
+
+/** Returns the absolute path without symbolic links. The file itself need not exist. @param {string} path */
+function resolveLinks(path) {
+  for (let links = 0; links <= LINKS_MAX; links++) {
+    const folder = realpathSync.native(dirname(path));
+    path = join(folder, basename(path));
+    if (!lstatSync(path, { throwIfNoEntry: false })?.isSymbolicLink()) return path;
+    const target = readlinkSync(path);
+    path = isAbsolute(target) ? target : `${folder}/${target}`;
+  }
+  throw new Error('too many levels of symbolic links');
+}
+
+/**
+ * Throws the error that a save would throw. Changes no writable cursor, because another process may be using it.
+ * @param {string} path
+ */
+function rehearseSave(path) {
+  const probe = `${path}.${randomUUID().slice(0, 8)}`;
+  if (tryReplace(probe, '{}', path)) rmSync(probe);
+  try {
+    synced(path, 'r+', () => {});
+  } catch (error) {
+    if (!hasCode(error, 'ENOENT')) write(path, readFile(path).toString());
+  }
+}
+
+/**
+ * Durably replaces a cursor. Overwrites one that has hard links or cannot be replaced.
+ * @param {string} path @param {string} content
+ */
+function write(path, content) {
+  const { nlink = 1, size = 0 } = statSync(path, { throwIfNoEntry: false }) ?? {};
+  if (nlink === 1 && tryReplace(path, content, path)) return;
+  synced(path, 'r+', (file) => writeFileSync(file, content.padEnd(Math.max(size, SECTOR))));
+}
+
+/**
+ * Returns false after an error after which the cursor can still be overwritten.
+ * @param {string} path @param {string} content @param {string} cursor
+ */
+function tryReplace(path, content, cursor) {
+  try {
+    replace(path, content, cursor);
+    return true;
+  } catch (error) {
+    if (hasCode(error, ...IRREPLACEABLE) && existsSync(cursor)) return false;
+    throw error;
+  }
+}
+
+/**
  * Durably replaces a file with one that has the owner of `original`.
  * @param {string} path
  * @param {string | Buffer} content
@@ -135,11 +220,16 @@ function readRecords(cursor) {
  */
 function replace(path, content, original) {
   const aside = `${path}.new`;
-  synced(aside, 'w', (file) => {
-    writeFileSync(file, content);
-    copyOwner(original, file);
-  });
-  renameSync(aside, path);
+  try {
+    synced(aside, 'w', (file) => {
+      writeFileSync(file, content);
+      copyOwner(original, file);
+    });
+    renameSync(aside, path);
+  } catch (error) {
+    if (existsSync(aside)) rmSync(aside, { force: true });
+    throw error;
+  }
   // The rename is durable once the directory is synced.
   try {
     synced(dirname(path), 'r', () => {});
@@ -188,7 +278,7 @@ function copyOwner(original, file) {
  * Opens a path, runs an operation on it, and syncs it before returning.
  * @template Result
  * @param {string} path
- * @param {'r' | 'w' | 'a+'} mode
+ * @param {'r' | 'r+' | 'w' | 'a+'} mode
  * @param {(file: number) => Result} work
  */
 function synced(path, mode, work) {

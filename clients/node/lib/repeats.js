@@ -2,12 +2,16 @@
 // Detects transactions that a channel contains more than once (docs/spec/clients.md, "Repeated transactions").
 
 const { sha256 } = require('./messages.js');
+const { statedHeight } = require('./nonce.js');
 
 /** @typedef {import('./messages.js').Block} Block */
 /** @typedef {import('./transaction.js').Transaction} Transaction */
 /**
- * Returns the blocks from `first` to below `end`, with their transactions. Ends early at a pruned block.
- * @typedef {(first: number, end: number) => AsyncIterable<{ block: Block, found: Iterable<Transaction> }>} Read
+ * Identifies the copies of a transaction.
+ * @typedef {object} Keys
+ * @property {string} own
+ * @property {string} signed The key that the transaction has with a valid signer.
+ * @property {number | undefined} height No copy is below this height, according to the nonce.
  */
 
 const DIGEST = 16;
@@ -17,10 +21,6 @@ const RECORD = 2 * DIGEST;
 const WINDOW = 200_000 * RECORD;
 /** Old records are deleted in bulk, from memory and from a cursor's file. */
 const KEPT_MAX = 2 * WINDOW;
-/** Bounds the time to rebuild a window of large transactions. */
-const REREAD_BYTES_MAX = 1 << 30;
-/** Blocks per request of a rebuild. Each verifies its config history, and the last may read too many. */
-const [STEP_MIN, STEP_MAX] = [256, 1024];
 
 /** @param {...Buffer} parts */
 function digest(...parts) {
@@ -37,18 +37,34 @@ function endOf(records, position) {
   return end % RECORD ? 0 : end;
 }
 
+/** @param {Transaction} transaction @param {Block} block @returns {Keys} */
+function readKeys({ mspId, place }, block) {
+  const envelope = block.envelope(place.index);
+  const [payload, header] = [envelope.payload, envelope.signatureHeader()];
+  const nonce = header.bytes(2);
+  // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
+  const signed = digest(Buffer.of(1), sha256(nonce.length ? nonce : payload), header.bytes(1));
+  // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
+  return { own: mspId ? signed : digest(Buffer.of(0), payload), signed, height: statedHeight(nonce, place.block) };
+}
+
+/** Whether the transaction repeats one with these own keys. @param {Keys} keys @param {Set<string>} earlier */
+function areIn({ own, signed }, earlier) {
+  return earlier.has(signed) || earlier.has(own);
+}
+
 /** The window of a stream: the transactions that it remembers. */
 class Repeats {
-  #buffer;
-  #length;
+  #buffer = Buffer.alloc(0);
+  #length = 0;
   /** @type {Set<string>} */
   #keys = new Set();
+  /** False while the window lacks transactions from before its stream. It must then not be saved. */
+  isComplete = false;
 
   /** @param {Buffer} [records] */
-  constructor(records = Buffer.alloc(0)) {
-    this.#buffer = Buffer.from(records.subarray(-WINDOW));
-    this.#length = this.#buffer.length;
-    for (let at = 0; at < this.#length; at += RECORD) this.#keys.add(this.#keyAt(at));
+  constructor(records = Buffer.alloc(0), isComplete = true) {
+    if (isComplete) this.complete(records);
   }
 
   /**
@@ -61,24 +77,11 @@ class Repeats {
     return end >= WINDOW || (end && records.length < WINDOW) ? new Repeats(records.subarray(0, end)) : undefined;
   }
 
-  /**
-   * Rebuilds the window before block `end` from the newest blocks, as far as they are not pruned.
-   * @param {number} end
-   * @param {Read} read
-   */
-  static async before(end, read) {
-    let [records, size, step, stepMax] = [Buffer.alloc(0), 0, STEP_MIN, STEP_MAX];
-    while ((step = Math.min(step, stepMax, end - 1)) > 0 && records.length < WINDOW && size < REREAD_BYTES_MAX) {
-      const part = new Repeats();
-      let count = 0;
-      for await (const { block, found } of read(end - step, end)) {
-        [count, size] = [count + 1, block.entries.reduce((sum, entry) => sum + entry.length, size)];
-        for (const transaction of found) part.isRepeat(transaction, block);
-      }
-      if (count === step) [records, end, step] = [Buffer.concat([part.records, records]), end - step, 2 * step];
-      else stepMax = Math.floor(step / 2);
-    }
-    return new Repeats(records);
+  /** Adds the records from before the stream. @param {Buffer} earlier */
+  complete(earlier) {
+    this.#buffer = Buffer.concat([earlier.subarray(-WINDOW), this.records]);
+    [this.#length, this.isComplete] = [this.#buffer.length, true];
+    for (let at = Math.max(this.#length - WINDOW, 0); at < this.#length; at += RECORD) this.#keys.add(this.#keyAt(at));
   }
 
   /** Oldest first. */
@@ -86,24 +89,20 @@ class Repeats {
     return this.#buffer.subarray(0, this.#length);
   }
 
-  /**
-   * Remembers the transaction, unless it repeats a remembered one.
-   * @param {Transaction} transaction
-   * @param {Block} block
-   */
-  isRepeat({ mspId, place, position }, block) {
-    const envelope = block.envelope(place.index);
-    const [payload, header] = [envelope.payload, envelope.signatureHeader()];
-    // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
-    const signed = digest(Buffer.of(1), sha256(header.bytes(2).length ? header.bytes(2) : payload), header.bytes(1));
-    // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
-    const key = mspId ? signed : digest(Buffer.of(0), payload);
-    if (this.#keys.has(signed) || this.#keys.has(key)) return true;
+  /** Whether the transaction repeats a remembered one. @param {Keys} keys */
+  has(keys) {
+    return areIn(keys, this.#keys);
+  }
+
+  /** Remembers the transaction, unless it repeats a remembered one. @param {Keys} keys @param {string} position */
+  add(keys, position) {
+    if (this.has(keys)) return;
     if (this.#length === this.#buffer.length) this.#makeRoom();
-    this.#keys.add(key);
-    this.#length += this.#buffer.write(key + digest(Buffer.from(position)), this.#length, 'latin1');
-    if (this.#length > WINDOW) this.#keys.delete(this.#keyAt(this.#length - WINDOW - RECORD));
-    return false;
+    this.#keys.add(keys.own);
+    this.#length += this.#buffer.write(keys.own + digest(Buffer.from(position)), this.#length, 'latin1');
+    if (this.#length <= WINDOW) return;
+    this.#keys.delete(this.#keyAt(this.#length - WINDOW - RECORD));
+    this.isComplete = true;
   }
 
   #makeRoom() {
@@ -122,4 +121,6 @@ exports.KEPT_MAX = KEPT_MAX;
 exports.RECORD = RECORD;
 exports.Repeats = Repeats;
 exports.WINDOW = WINDOW;
+exports.areIn = areIn;
 exports.endOf = endOf;
+exports.readKeys = readKeys;

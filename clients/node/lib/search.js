@@ -1,6 +1,7 @@
 'use strict';
 // Resolves an outcome by reading the blocks (`docs/spec/idempotent.md`).
 
+const { faultyMax } = require('./config.js');
 const { RefusedError, UnavailableError, UntrustedError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { CONNECT, seek } = require('./orderer.js');
@@ -23,12 +24,45 @@ function overlappingQuorum(orderers, faulty) {
 }
 
 /**
- * Returns a height that a correct orderer has reached.
+ * Returns a height that a correct orderer has reached. With fewer than 2f + 1 `needed`, it may be old.
  * @param {Chain} chain
  * @param {number} faulty
  */
-async function reachedHeight(chain, faulty) {
-  return Math.min(...(await heights(chain, 2 * faulty + 1)).slice(-1 - faulty));
+async function reachedHeight(chain, faulty, needed = 2 * faulty + 1) {
+  return attested(await heights(chain, needed), faulty);
+}
+
+/** The greatest height that more than `faulty` orderers report. @param {number[]} ascending @param {number} faulty */
+function attested(ascending, faulty) {
+  return Math.min(...ascending.slice(-1 - faulty));
+}
+
+/**
+ * Returns the height that includes every committed block (docs/spec/clients.md, "The end of a channel").
+ * @param {Chain} chain
+ */
+async function endHeight(chain) {
+  const { newest } = await chain.newest();
+  if (!chain.trust.isBft) return newest.number + 1;
+  // Any one member can claim more consenters, or fewer if no other responds.
+  const members = Math.min(chain.trust.claimedConsenters, Math.max(chain.orderers.length, 4));
+  return agreedEnd(members, (needed) => heights(chain, Math.max(needed, chain.trust.witnesses)));
+}
+
+/**
+ * @param {number} members
+ * @param {(needed: number) => Promise<number[]>} ask Returns the current heights of BFT members, in ascending order.
+ */
+async function agreedEnd(members, ask) {
+  const faulty = faultyMax(members);
+  const quorum = overlappingQuorum(members, faulty);
+  const found = await ask(quorum);
+  const end = Math.max(...found.slice(0, Math.max(found.length - faulty, quorum)));
+  // A reader would wait for ever for a block that a faulty member has invented.
+  if (attested(found, faulty) < end && attested(await ask(quorum), faulty) < end) {
+    throw new UnavailableError(`cannot determine the end of the channel: too few orderers confirm the height ${end}`);
+  }
+  return end;
 }
 
 /**
@@ -57,6 +91,7 @@ async function heights(chain, needed) {
   const refusals = results.filter((one) => one instanceof RefusedError);
   if (refusals.length > chain.orderers.length / 2) throw refusals[0];
   const causes = results.filter((one) => one instanceof Error).map(({ message }) => message);
+  causes.unshift(`${needed} are needed, and ${chain.orderers.length} are listed`);
   throw new UnavailableError(`too few orderers reported their height: ${causes.join('; ')}`);
 }
 
@@ -160,6 +195,8 @@ class Searches {
 }
 
 exports.Searches = Searches;
+exports.agreedEnd = agreedEnd;
 exports.coveringHeight = coveringHeight;
+exports.endHeight = endHeight;
 exports.overlappingQuorum = overlappingQuorum;
 exports.reachedHeight = reachedHeight;

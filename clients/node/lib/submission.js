@@ -11,6 +11,7 @@ const { Deadline, PAUSE, PendingError } = require('./deadline.js');
 const { RefusedError, UnavailableError } = require('./errors.js');
 const { gather } = require('./gather.js');
 const { HeaderType, Status, batchTimeout, encode, withHeight } = require('./messages.js');
+const { markNonce } = require('./nonce.js');
 const { SLOW } = require('./orderer.js');
 const { SETTLE, absentBelow, createTransaction, isInDoubt, isShared } = require('./saved.js');
 const { Searches, coveringHeight, overlappingQuorum, reachedHeight } = require('./search.js');
@@ -48,9 +49,11 @@ class Submitter {
   #preferred;
   #height = 0;
   #heightUntil = 0;
+  #askedUntil = 0;
   #plainUntil = 0;
   #hasWarned = false;
   refreshHeight = shared(() => this.#refreshHeight());
+  #sharedAsk = shared(() => this.#askForHeight());
 
   /** @param {import('./chain.js').Chain} chain */
   constructor(chain) {
@@ -66,7 +69,7 @@ class Submitter {
     const isBft = this.#needsEndorserType || this.#chain.trust.isBft;
     const type = isBft ? HeaderType.ENDORSER_TRANSACTION : HeaderType.MESSAGE;
     const { signer } = this.#chain;
-    const nonce = newNonce();
+    const nonce = markNonce(newNonce(), this.#height);
     const txId = signer.txId(nonce);
     const envelope = signer.envelope(type, data, nonce, txId);
     return createTransaction(envelope, this.#height, false, { txId, data: Buffer.from(data), nonce, type });
@@ -88,11 +91,28 @@ class Submitter {
     }
   }
 
+  /** Learns a height for the next nonces, if possible. Unlike `refreshHeight`, it sends no transaction. */
+  async #askForHeight() {
+    const faulty = await this.#faulty();
+    try {
+      this.#height = await reachedHeight(this.#chain, faulty, faulty + 1);
+    } catch (error) {
+      if (!(error instanceof RefusedError || error instanceof UnavailableError)) throw error;
+    }
+    this.#askedUntil = performance.now() + HEIGHT_TTL;
+  }
+
   /**
    * Returns the position of the transaction, after sending it if necessary. `Call` interprets any error.
    * @param {Call} call
    */
   async submit(call) {
+    if (!call.isPresigned && performance.now() >= Math.max(this.#heightUntil, this.#askedUntil)) {
+      await call.deadline.retry(() => {
+        call.check();
+        return this.#sharedAsk();
+      });
+    }
     const { deadline, transaction } = call;
     transaction.receipt = await deadline.retry(async () => transaction.receipt ?? this.#attempt(call));
     transaction.isOrdered = true;

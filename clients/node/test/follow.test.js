@@ -2,6 +2,9 @@
 // Positions, and the config under which a stream verifies its blocks.
 
 const assert = require('node:assert/strict');
+const { mkdtempSync, rmSync } = require('node:fs');
+const { tmpdir } = require('node:os');
+const { join } = require('node:path');
 const { test } = require('node:test');
 const { ChannelConfig } = require('../lib/config.js');
 const { ClosedError, Cursor, PositionLostError, UnavailableError } = require('../lib/index.js');
@@ -48,10 +51,12 @@ test('a position is not lost while the nodes may lag', async () => {
   }
 });
 
-test('a cursor file is valid on a lagging node', async () => {
+test('a cursor file is valid on a lagging node', async (context) => {
+  const folder = mkdtempSync(join(tmpdir(), 'follow-'));
+  context.after(() => rmSync(folder, { recursive: true }));
   const chains = [BLOCKS];
-  const [client, cursor] = [serving(chains), new Cursor('absent.cursor')];
-  cursor.place = (await client.follow(2).next()).value.place;
+  const [client, cursor] = [serving(chains), new Cursor(join(folder, 'cursor'))];
+  cursor.place = (await client.follow(2, { dropRepeats: false }).next()).value.place;
   chains[0] = BLOCKS.slice(0, 2);
   assert.deepEqual(await positions(client, cursor), []);
   chains[0] = BLOCKS;

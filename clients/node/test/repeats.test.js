@@ -7,9 +7,10 @@ const { tmpdir } = require('node:os');
 const { join } = require('node:path');
 const { test } = require('node:test');
 const { formatPosition, keepWindow } = require('../lib/cursor.js');
+const { Earlier } = require('../lib/earlier.js');
 const { AbortError, Cursor, UnavailableError } = require('../lib/index.js');
 const { Envelope, encode } = require('../lib/messages.js');
-const { KEPT_MAX, RECORD, Repeats, WINDOW } = require('../lib/repeats.js');
+const { KEPT_MAX, RECORD, Repeats, WINDOW, readKeys } = require('../lib/repeats.js');
 const { extended, raft, serving } = require('./fixtures.js');
 
 const RECORDS =
@@ -25,7 +26,10 @@ const placeIn = (block) => ({ channel: 'test', block, hash: '00'.repeat(32), ind
 
 function isRepeat(window, fields, isSigned, place = placeIn(7)) {
   const transaction = { mspId: isSigned ? 'Org1MSP' : '', place, position: formatPosition(place) };
-  return window.isRepeat(transaction, { envelope: () => new Envelope(envelope(...fields)) });
+  const keys = readKeys(transaction, { envelope: () => new Envelope(envelope(...fields)) });
+  const result = window.has(keys);
+  window.add(keys, transaction.position);
+  return result;
 }
 
 async function texts(client, start) {
@@ -97,20 +101,22 @@ test('the window and its file stay bounded, and forget only beyond their size', 
   assert.ok(!isRepeat(window, [String(full / 2 + 1)], true));
 });
 
-test('a position rereads the earlier blocks, once for each client', async (context) => {
+test('a position or a block rereads the earlier blocks, once for each client', async (context) => {
   const client = serving([BLOCKS]);
-  assert.deepEqual(await texts(client, 60), ['59', '0', '30', 'new']);
+  assert.deepEqual(await texts(serving([BLOCKS]), 60), ['59', 'new']);
   assert.deepEqual(await texts(client, POSITION), ['new']);
-  context.mock.method(Repeats, 'before', assert.fail);
+  context.mock.method(Earlier, 'rebuild', assert.fail);
   assert.deepEqual(await texts(client, POSITION), ['new']);
+  await Array.fromAsync(client.follow(0, { until: 60 }));
+  assert.deepEqual(await texts(client, 60), ['59', 'new']);
 });
 
 test('aborted streams do not restart the rereading, but errors do', async (context) => {
-  const [client, abort, { before }] = [serving([BLOCKS]), new AbortController(), Repeats];
-  const { mock } = context.mock.method(Repeats, 'before', async (end, read) => {
+  const [client, abort, { rebuild }] = [serving([BLOCKS]), new AbortController(), Earlier];
+  const { mock } = context.mock.method(Earlier, 'rebuild', async (end, read) => {
     if (!mock.callCount()) throw new UnavailableError('down');
     abort.abort();
-    return before(end, read);
+    return rebuild(end, read);
   });
   await assert.rejects(texts(client, POSITION), UnavailableError);
   await assert.rejects(client.follow(POSITION, { signal: abort.signal }).next(), AbortError);

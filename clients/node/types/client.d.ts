@@ -27,7 +27,11 @@ declare class Client {
     close(): void;
     /** For `using client = new Client(file)`. */
     [Symbol.dispose](): void;
-    /** Returns the number of blocks in the channel. Following from this number delivers only new transactions. */
+    /**
+     * Returns the number of blocks in the channel. Following from this number delivers only new transactions.
+     *
+     * Rejects with UnavailableError if the orderers that respond may all lack the newest blocks.
+     */
     height(): Promise<number>;
     /**
      * Signs a transaction with the channel's height. Save the result to submit it again after a crash.
@@ -61,8 +65,8 @@ declare class Client {
      * `until` is a height, or 'end' for the channel's height when reading starts. The iteration then ends after the last
      * block below that height. If the client is closed earlier, it throws ClosedError.
      *
-     * A transaction that repeats one of the previous 200,000 is skipped, unless `dropRepeats` is false. They include the
-     * transactions before a position, which are read again, and before a cursor, which saves them.
+     * A transaction that repeats an earlier one is skipped, also one from before `start`, unless `dropRepeats` is false.
+     * Only the previous 200,000 count for a transaction that this project's libraries have not signed.
      *
      * `signal` ends the iteration with AbortError, and `return()` ends it normally. Both also end a wait for a block.
      * @param {number | string | Cursor} [start]

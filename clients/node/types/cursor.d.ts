@@ -29,6 +29,8 @@ declare class Cursor {
     place: Place | undefined;
     /**
      * Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
+     *
+     * Throws FileError if the file is invalid or cannot be saved. Symbolic links are resolved now.
      * @param {string} path
      */
     constructor(path: string);

@@ -72,7 +72,7 @@ class AsyncClient:
             return
         # Closing a separate client stops the thread that waits for a block.
         with Client(self._file, patience=self._patience) as reader:
-            reader._windows = self._client._windows
+            reader._filters = self._client._filters
             batches = reader._batches(start, until, drop_repeats)
             self._open.add(reader)
             try:

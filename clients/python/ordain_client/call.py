@@ -2,6 +2,8 @@
 
 from __future__ import annotations
 
+from collections.abc import Callable
+
 from .deadline import Deadline
 from .errors import ClientError, ClosedError, UnknownOutcomeError
 from .saved import COPIES
@@ -16,8 +18,16 @@ class UndecidedError(ClientError):
 class Call:
     """One call that submits a transaction. As a context manager, it stops the sending when the call ends."""
 
-    def __init__(self, transaction: SignedTransaction, signer: Signer, deadline: Deadline) -> None:
-        self.transaction = transaction
+    def __init__(
+        self,
+        source: SignedTransaction | bytes,
+        signer: Signer,
+        deadline: Deadline,
+        sign: Callable[[bytes], SignedTransaction],
+    ) -> None:
+        """Data is signed on first use, so that its nonce has a recent height."""
+        self._source, self._sign = source, sign
+        self.size = len(source if isinstance(source, bytes) else source.data)
         self.signer = signer
         """The client's signer at the start of the call."""
         self.deadline = deadline
@@ -26,6 +36,22 @@ class Call:
         self.is_ruled_out = False
         """Whether the blocks up to that config lack the transaction too."""
         self._is_over = False
+
+    @property
+    def is_signed(self) -> bool:
+        return not isinstance(self._source, bytes)
+
+    @property
+    def transaction(self) -> SignedTransaction:
+        if isinstance(source := self._source, bytes):
+            signed = self._sign(source)
+            with COPIES:  # an interrupted caller may have signed too
+                source = self._source = signed if isinstance(self._source, bytes) else self._source
+        return source
+
+    def sign_again(self) -> None:
+        """Replaces a refused transaction."""
+        self._source, self.is_ruled_out = self.transaction.data, False
 
     @property
     def may_be_ordered(self) -> bool:

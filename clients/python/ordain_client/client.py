@@ -12,12 +12,13 @@ from .chain import FOR_EVER, Chain
 from .connection_file import ConnectionFile
 from .cursor import Cursor, Place, format_position, parse_position, position_lost
 from .deadline import Deadline
+from .earlier import Filter, Filters
 from .errors import ClosedError, RefusedError, UntrustedError
 from .loop import on_thread
 from .messages import Block
 from .prover import Proof, fetch_proof
-from .repeats import Repeats, Windows
 from .saved import is_saved, read_channel_header
+from .search import end_height
 from .submission import Submitter
 from .threads import PerProcess, close_at_exit
 from .transaction import Receipt, SignedTransaction, Transaction, transactions
@@ -54,7 +55,7 @@ class Client:
         self._chain = Chain(connection_file)
         self._submitter = Submitter(self._chain)
         self._patience = patience
-        self._windows = Windows(self._reread)
+        self._filters = Filters(self._reread)
         self._submissions, self._reads = PerProcess(Window), PerProcess(Window)
         self._proofs = PerProcess(lambda: Window(PROOFS_MAX))
         close_at_exit(self._chain.discovery)
@@ -70,12 +71,15 @@ class Client:
         self._chain.discovery.close()
 
     def height(self) -> int:
-        """Returns the number of blocks in the channel. Following from this number delivers only new transactions."""
+        """Returns the number of blocks in the channel. Following from this number delivers only new transactions.
+
+        Raises UnavailableError if the orderers that respond may all lack the newest blocks.
+        """
         return self._height_job().run()
 
     def _height_job(self) -> Job[int]:
         async def height(deadline: Deadline) -> int:
-            return (await deadline.retry(lambda: on_thread(self._chain.newest)))[1].number + 1
+            return await deadline.retry(lambda: on_thread(end_height, self._chain))
 
         return self._read_job(self._reads(), height)
 
@@ -110,15 +114,14 @@ class Client:
             return self._submit_job(call).run()
 
     def _new_call(self, data: bytes | str | SignedTransaction) -> Call:
-        signer = self._chain.signer
         if not isinstance(data, SignedTransaction):
-            data = self._submitter.sign(_to_bytes(data), is_private=True)
+            data = _to_bytes(data)
         elif (channel := read_channel_header(data.envelope).text(4)) != self._channel:
             raise ValueError(f"the transaction is signed for channel {channel}, not {self._channel}")
-        return Call(data, signer, self._chain.deadline(self._patience))
+        return self._submitter.new_call(data, self._chain.deadline(self._patience))
 
     def _submit_job(self, call: Call) -> Job[Receipt]:
-        return Job(self._submissions(), call.deadline, lambda: self._submit(call), len(call.transaction.data))
+        return Job(self._submissions(), call.deadline, lambda: self._submit(call), call.size)
 
     async def _submit(self, call: Call) -> Receipt:
         try:
@@ -128,7 +131,7 @@ class Client:
             may_sign_again = not call.transaction.is_shared and not call.may_be_ordered
             if not may_sign_again or not await on_thread(self._chain.discovery.has_renewed, call.signer):
                 raise
-        call.transaction, call.is_ruled_out = self._submitter.sign(call.transaction.data, is_private=True), False
+        call.sign_again()
         return await self._submitter.submit(call)
 
     def follow(
@@ -144,8 +147,8 @@ class Client:
         `until` is a height, or "end" for the channel's height when reading starts. The iteration then ends after the
         last block below that height. If the client is closed earlier, it raises ClosedError.
 
-        A transaction that repeats one of the previous 200,000 is skipped, unless `drop_repeats` is false. They include
-        the transactions before a position, which are read again, and before a cursor, which saves them.
+        A transaction that repeats an earlier one is skipped, also one from before `start`, unless `drop_repeats` is
+        false. Only the previous 200,000 count for a transaction that this project's libraries have not signed.
         """
         return (transaction for batch in self._batches(start, until, drop_repeats) for transaction in batch)
 
@@ -201,21 +204,20 @@ class Client:
             runs = self._chain.follow(first, self._patience, must_exist)
         else:
             runs = self._chain.runs(first, until, self._patience, must_exist)
-        window = None
+        repeats = None
         for run in self._with_transactions(runs):
             if place and run[0][0].number == place.block and run[0][0].hash().hex() != place.hash:
                 raise position_lost(f"block {place.block} has another hash")
             if drop_repeats:
-                try:
-                    window = window or (self._window_at(start, place) if place else Repeats())
-                except ClosedError:
-                    if until is None:
-                        return
-                    raise
-                self._share(window, start)
-            new = [one for block, found in run for one in found if not (window and window.is_repeat(one, block))]
-            if place and run[0][0].number == place.block:
-                new = [one for one in new if (one.block, one.place.index) > (place.block, place.index)]
+                repeats = repeats or self._open_filter(start, place, run[0][0])
+            try:
+                new = [one for block, found in run for one in found if _is_new(one, block, place, repeats)]
+            except ClosedError:
+                if until is None:
+                    return
+                raise
+            if repeats:
+                self._share(repeats, start, run[-1][0])
             yield self._while_open(new, until)
 
     def _while_open(self, batch: list[Transaction], until: Until) -> Iterator[Transaction]:
@@ -238,18 +240,20 @@ class Client:
         runs = self._chain.runs(first, end, self._patience, until_pruned=True)
         return (one for run in self._with_transactions(runs) for one in run)
 
-    def _window_at(self, start: int | str | Cursor, place: Place) -> Repeats:
-        position = format_position(place)
-        saved = Repeats.at(position, start._read_records()) if isinstance(start, Cursor) else None
-        return saved or self._windows.window_at(position, place.block)
+    def _open_filter(self, start: int | str | Cursor, place: Place | None, first: Block) -> Filter:
+        saved = start._read_records() if place and isinstance(start, Cursor) else b""
+        return self._filters.open(first, format_position(place) if place else None, saved)
 
-    def _share(self, window: Repeats, start: int | str | Cursor) -> None:
+    def _share(self, repeats: Filter, start: int | str | Cursor, last: Block) -> None:
         """Runs for each batch, because an abandoned stream may still share its own window once."""
         if isinstance(start, Cursor):
-            start._window = window
-        # A stream from a later block does not know the transactions before that block.
-        if isinstance(start, str | Cursor) or start == 0:
-            self._windows.last = window
+            start._window = repeats.window
+        self._filters.share(repeats.window, last)
+
+
+def _is_new(transaction: Transaction, block: Block, start: Place | None, repeats: Filter | None) -> bool:
+    is_processed = start is not None and (block.number, transaction.place.index) <= (start.block, start.index)
+    return repeats.is_new(transaction, block, is_processed) if repeats else not is_processed
 
 
 def _block_number(value: object, name: str) -> int:

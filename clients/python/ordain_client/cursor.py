@@ -2,10 +2,13 @@
 
 from __future__ import annotations
 
+import errno
 import json
 import os
 import re
-from contextlib import suppress
+import secrets
+from collections.abc import Iterator
+from contextlib import contextmanager, suppress
 from dataclasses import asdict, dataclass
 from pathlib import Path
 from typing import TYPE_CHECKING
@@ -18,6 +21,10 @@ if TYPE_CHECKING:
     from .transaction import Transaction
 
 POSITION = re.compile(r"([^:]+):(0|[1-9][0-9]{0,14}):(0|[1-9][0-9]{0,14}):([0-9a-f]{64})")
+SECTOR = 512
+"""A cursor that is overwritten keeps this size, which a disk writes atomically."""
+IRREPLACEABLE = (errno.EBUSY, errno.EXDEV, errno.EROFS, errno.EACCES, errno.EPERM, errno.ENOENT)
+"""The file is mounted, its directory is not writable, or another process has taken the temporary file."""
 
 
 @dataclass(frozen=True)
@@ -62,12 +69,17 @@ def copy_owner(original: Path, file: int) -> None:
 def _replace(path: Path, content: bytes | bytearray, original: Path) -> None:
     """Durably replaces a file with one that has the owner of `original`."""
     aside = path.with_name(path.name + ".new")
-    with aside.open("wb") as file:
-        file.write(content)
-        copy_owner(original, file.fileno())
-        file.flush()
-        os.fsync(file.fileno())
-    aside.replace(path)
+    try:
+        with aside.open("wb") as file:
+            file.write(content)
+            copy_owner(original, file.fileno())
+            file.flush()
+            os.fsync(file.fileno())
+        aside.replace(path)
+    except OSError:
+        with suppress(OSError):
+            aside.unlink()
+        raise
     # The rename is durable once the directory is synced.
     with suppress(PermissionError):  # Windows cannot open a directory
         folder = os.open(path.parent, os.O_RDONLY)
@@ -75,6 +87,44 @@ def _replace(path: Path, content: bytes | bytearray, original: Path) -> None:
             os.fsync(folder)
         finally:
             os.close(folder)
+
+
+@contextmanager
+def _unless_irreplaceable(cursor: Path) -> Iterator[None]:
+    """Ignores an error after which the cursor can still be overwritten."""
+    try:
+        yield
+    except OSError as error:
+        if error.errno not in IRREPLACEABLE or not cursor.exists():
+            raise
+
+
+def _write(path: Path, content: bytes) -> None:
+    """Durably replaces a cursor. Overwrites one that has hard links or cannot be replaced."""
+    with _unless_irreplaceable(path):
+        if not path.exists() or path.stat().st_nlink == 1:
+            _replace(path, content, path)
+            return
+    _overwrite(path, content.ljust(max(path.stat().st_size, SECTOR)))
+
+
+def _overwrite(path: Path, content: bytes) -> None:
+    with path.open("r+b", buffering=0) as file:
+        file.write(content)
+        os.fsync(file.fileno())
+
+
+def _rehearse_save(path: Path) -> None:
+    """Raises the error that a save would raise. Changes no writable cursor, because another process may be using it."""
+    probe = path.with_name(f"{path.name}.{secrets.token_hex(8)}")
+    with _unless_irreplaceable(path):
+        _replace(probe, b"{}", path)
+        probe.unlink()
+    try:
+        with suppress(FileNotFoundError):
+            _overwrite(path, b"")
+    except OSError:
+        _write(path, read_file(path))
 
 
 def _append(path: Path, last: bytes | bytearray, records: bytes | bytearray) -> bool:
@@ -98,33 +148,53 @@ class Cursor:
     """
 
     def __init__(self, path: str | Path) -> None:
-        """Reads the file. If it does not exist, the cursor starts at the channel's first transaction."""
-        self._path = Path(path)
-        self._seen = Path(f"{self._path}.seen")
+        """Reads the file. If it does not exist, the cursor starts at the channel's first transaction.
+
+        Raises FileError if the file is invalid or cannot be saved. Symbolic links are resolved now.
+        """
+        self._path = Path(os.path.realpath(path))
+        self._seen = Path(os.path.realpath(f"{self._path}.seen"))
         self._window = Repeats()
         """The window of the most recent stream from this cursor."""
-        self.place: Place | None = None
+        self.place = self._read_place()
+        with self._saving():
+            _rehearse_save(self._path)
+
+    def _read_place(self) -> Place | None:
         try:
             fields = json.loads(read_file(self._path).decode())
             place = Place(str(fields["channel"]), int(fields["block"]), str(fields["hash"]), int(fields["index"]))
             if min(place.block, place.index) < 0:
                 raise ValueError("block and index must not be negative")
         except FileNotFoundError:
-            return
+            return None
         except (KeyError, OSError, OverflowError, RecursionError, TypeError, ValueError) as error:
-            raise FileError(f"cursor {path}: {error!r}; to begin with the first transaction, delete it") from error
-        self.place = place
+            raise FileError(
+                f"cursor {self._path}: {error!r}; to begin with the first transaction, delete it"
+            ) from error
+        return place
+
+    @contextmanager
+    def _saving(self) -> Iterator[None]:
+        try:
+            yield
+        except OSError as error:
+            raise FileError(f"cannot save cursor {self._path}: {error}; use an existing, writable directory") from error
 
     def save(self, transaction: Transaction) -> None:
         """Marks this transaction as processed. Blocks until the file is synced to disk."""
         if not isinstance(getattr(transaction, "place", None), Place):
             raise TypeError(f"a cursor saves a Transaction from follow(), not {type(transaction).__name__}")
         # The window comes first, so that it includes the cursor's position after any crash.
-        self._save_window(format_position(transaction.place))
-        _replace(self._path, json.dumps(asdict(transaction.place)).encode(), self._path)
+        with suppress(OSError):  # Without that file, a stream reads the earlier blocks instead.
+            self._save_window(format_position(transaction.place))
+        with self._saving():
+            _write(self._path, json.dumps(asdict(transaction.place)).encode())
         self.place = transaction.place
 
     def _save_window(self, position: str) -> None:
+        if not self._window.is_complete:
+            return
         records = self._window.records
         end, saved = end_of(records, position), end_of(records, format_position(self.place)) if self.place else 0
         if end and not (0 < saved <= end and _append(self._seen, records[saved - RECORD : saved], records[saved:end])):

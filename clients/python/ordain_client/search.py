@@ -4,9 +4,11 @@ from __future__ import annotations
 
 import threading
 import time
+from collections.abc import Callable
 
 from .call import Call
 from .chain import Chain
+from .config import faulty_max
 from .errors import ClientError, RefusedError, UnavailableError, UntrustedError
 from .gather import gather_blocking
 from .messages import Block
@@ -23,9 +25,31 @@ def overlapping_quorum(orderers: int, faulty: int) -> int:
     return (orderers + faulty) // 2 + 1
 
 
-def reached_height(chain: Chain, faulty: int) -> int:
-    """Returns a height that a correct orderer has reached."""
-    return _heights(chain, 2 * faulty + 1)[-1 - faulty]
+def reached_height(chain: Chain, faulty: int, needed: int | None = None) -> int:
+    """Returns a height that a correct orderer has reached. With fewer than 2f + 1 `needed`, it may be old."""
+    return _heights(chain, needed or 2 * faulty + 1)[-1 - faulty]
+
+
+def end_height(chain: Chain) -> int:
+    """Returns the height that includes every committed block (docs/spec/clients.md, "The end of a channel")."""
+    newest = chain.newest()[1]
+    if not chain.trust.is_bft:
+        return newest.number + 1
+    # Any one member can claim more consenters, or fewer if no other responds.
+    members = min(chain.trust.claimed_consenters, max(len(chain.orderers), 4))
+    return agreed_end(members, lambda needed: _heights(chain, max(needed, chain.trust.witnesses)))
+
+
+def agreed_end(members: int, heights: Callable[[int], list[int]]) -> int:
+    """`heights` returns the current heights of at least that many BFT members, in ascending order."""
+    faulty = faulty_max(members)
+    quorum = overlapping_quorum(members, faulty)
+    found = heights(quorum)
+    end = found[max(len(found) - faulty, quorum) - 1]
+    # A reader would wait for ever for a block that a faulty member has invented.
+    if found[-1 - faulty] < end and heights(quorum)[-1 - faulty] < end:
+        raise UnavailableError(f"cannot determine the end of the channel: too few orderers confirm the height {end}")
+    return end
 
 
 def covering_height(chain: Chain, faulty: int) -> int:
@@ -54,7 +78,8 @@ def _heights(chain: Chain, needed: int) -> list[int]:
     refusals = [error for error in errors if isinstance(error, RefusedError)]
     if len(refusals) > len(chain.orderers) // 2:
         raise refusals[0]
-    raise UnavailableError(f"too few orderers reported their height: {'; '.join(map(str, errors))}")
+    causes = [f"{needed} are needed, and {len(chain.orderers)} are listed", *map(str, errors)]
+    raise UnavailableError(f"too few orderers reported their height: {'; '.join(causes)}")
 
 
 class _Search:

@@ -8,11 +8,11 @@ that may be ordered is never resent, but searched for in the blocks.
 from __future__ import annotations
 
 import math
-import secrets
 import time
 import warnings
 from collections import Counter
 from collections.abc import Iterable
+from contextlib import suppress
 from enum import Enum
 
 from .call import Call, UndecidedError
@@ -23,6 +23,7 @@ from .errors import RefusedError, UnavailableError
 from .gather import gather
 from .loop import on_thread, result_of
 from .messages import HeaderType, Status, batch_timeout, encode, height_prefix
+from .nonce import new_nonce
 from .orderer import SLOW, Orderer
 from .saved import COPIES, SETTLE
 from .search import Searches, covering_height, overlapping_quorum, reached_height
@@ -57,19 +58,24 @@ class Submitter:
         self._chain = chain
         self._preferred = chain.orderers[0]
         self._height = 0
-        self._height_until = self._plain_until = -math.inf
+        self._height_until = self._asked_until = self._plain_until = -math.inf
         self._searches = PerProcess(lambda: Searches(chain))
         self._shared_refresh = Shared(self._refresh_height)
+        self._shared_ask = Shared(self._ask_for_height)
 
     def sign(self, data: bytes, *, is_private: bool = False) -> SignedTransaction:
         """Signs a new transaction. Any height that the channel has already reached is true for it."""
         is_bft = self._needs_endorser_type or self._chain.trust.is_bft
         kind = HeaderType.ENDORSER_TRANSACTION if is_bft else HeaderType.MESSAGE
-        nonce, signer, height = secrets.token_bytes(24), self._chain.signer, self._height
+        signer, height = self._chain.signer, self._height
+        nonce = new_nonce(height)
         envelope = signer.envelope(kind, data, nonce)
         transaction = SignedTransaction(signer.tx_id(nonce), data, nonce, kind, envelope)
         transaction._origin = Origin(height=max(height, 1), is_private=is_private)
         return transaction
+
+    def new_call(self, source: SignedTransaction | bytes, deadline: Deadline) -> Call:
+        return Call(source, self._chain.signer, deadline, lambda data: self.sign(data, is_private=True))
 
     async def refresh_height(self) -> None:
         """Learns a recent height and the header type for the next transactions."""
@@ -84,12 +90,21 @@ class Submitter:
             self._remember(await on_thread(reached_height, self._chain, faulty))
         except RefusedError:
             # A query needs an envelope. The real one must not leave the process before the application has saved it.
-            probe = Call(self.sign(b"", is_private=True), self._chain.signer, Deadline(0))
+            probe = self.new_call(b"", Deadline(0))
             if not self._learn_height(await self._round(probe, Mode.QUERY, faulty), faulty):
                 raise UnavailableError(probe.transaction.doubt) from None
 
+    async def _ask_for_height(self) -> None:
+        """Learns a height for the next nonces, if possible. Unlike `refresh_height`, it sends no transaction."""
+        faulty = await self._faulty()
+        with suppress(RefusedError, UnavailableError):
+            self._height = await on_thread(reached_height, self._chain, faulty, faulty + 1)
+        self._asked_until = time.monotonic() + HEIGHT_TTL
+
     async def submit(self, call: Call) -> Receipt:
         """Returns the position of the transaction, after sending it if necessary. `Call` interprets any error."""
+        if not call.is_signed and time.monotonic() >= max(self._height_until, self._asked_until):
+            await call.deadline.retry(lambda: result_of(self._shared_ask.start()))
         transaction = call.transaction
         transaction.receipt = await call.deadline.retry(lambda: self._attempt(call))
         transaction.is_ordered = True

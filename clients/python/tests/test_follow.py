@@ -81,7 +81,7 @@ class PositionTest(unittest.TestCase):
         blocks = list(self.BLOCKS)
         with TemporaryDirectory() as folder, serving(blocks) as client:
             cursor = Cursor(f"{folder}/cursor")
-            cursor.save(next(client.follow(2)))
+            cursor.save(next(client.follow(2, drop_repeats=False)))
             last = blocks.pop()
             self.assertEqual(positions(client, cursor), [])
             blocks.append(last)

@@ -13,8 +13,9 @@ from unittest.mock import patch
 import mirror
 from ordain_client import Client, Cursor, Transaction
 from ordain_client.cursor import Place
+from ordain_client.earlier import Read, rebuild
 from ordain_client.messages import Block, encode
-from ordain_client.repeats import RECORD, Read, Repeats
+from ordain_client.repeats import RECORD, Keys, Repeats
 
 from .fixtures import RAFT, asynchronous
 from .test_follow import MISSING, extended, serving
@@ -25,14 +26,17 @@ RECORDS = (
 )
 
 
-def envelope(nonce: str, creator: str = "", data: str = "") -> bytes:
+def envelope(nonce: str | bytes, creator: str = "", data: str = "") -> bytes:
     header = encode({1: encode({1: 3}), 2: encode({1: creator, 2: nonce})})
     return encode({1: encode({1: header, 2: data or nonce}), 2: "signature"})
 
 
 def is_repeat(window: Repeats, nonce: str, creator: str, data: str, is_signed: bool) -> bool:
     transaction = Transaction(b"", "", "Org1MSP" * is_signed, Place("test", 7, "00" * 32, 0))
-    return window.is_repeat(transaction, replace(RAFT[1], entries=[envelope(nonce, creator, data)]))
+    keys = Keys.read(transaction, replace(RAFT[1], entries=[envelope(nonce, creator, data)]))
+    result = window.has(keys)
+    window.add(keys, transaction.position)
+    return result
 
 
 def chain_of(*nonces: object) -> list[Block]:
@@ -97,19 +101,25 @@ class ResumeTest(unittest.TestCase):
             for transaction in client.follow(cursor, until=end):
                 cursor.save(transaction)
 
-    def test_position_rereads_the_earlier_blocks(self) -> None:
+    def test_position_and_block_reread_the_earlier_blocks(self) -> None:
         with serving(self.BLOCKS) as client:
-            self.assertEqual(texts(client, 60), ["59", "0", "30", "new"])
+            self.assertEqual(texts(client, 60), ["59", "new"])
+        with serving(self.BLOCKS) as client:
             self.assertEqual(texts(client, self.POSITION), ["new"])
 
     def test_position_rereads_up_to_a_pruned_block_while_a_node_is_down(self) -> None:
         with serving(list(self.PRUNED), []) as client:
             self.assertEqual(texts(client, self.POSITION), ["0", "new"])
 
-    @patch("ordain_client.repeats.STEP_MIN", 16)
+    def test_stream_from_the_next_block_rereads_nothing(self) -> None:
+        with serving(self.BLOCKS) as client, patch("ordain_client.earlier.rebuild", None):
+            list(client.follow(0, until=60))
+            self.assertEqual(texts(client, 60), ["59", "new"])
+
+    @patch("ordain_client.earlier.STEP_MIN", 16)
     def test_rereading_is_bounded(self) -> None:
-        for limit in ("WINDOW", "REREAD_BYTES_MAX"):
-            with patch(f"ordain_client.repeats.{limit}", 4 * RECORD), serving(self.BLOCKS) as client:
+        for limit in ("WINDOW", "READ_BYTES_MAX"):
+            with patch(f"ordain_client.earlier.{limit}", 4 * RECORD), serving(self.BLOCKS) as client:
                 self.assertEqual(texts(client, self.POSITION), ["0", "30", "new"])
 
     def test_later_stream_of_a_client_rereads_nothing(self) -> None:
@@ -117,21 +127,21 @@ class ResumeTest(unittest.TestCase):
             wrapper = asynchronous(client)
             wrapper._file, wrapper._patience, wrapper._open = client._chain.discovery.file, 0, {client}
             await anext(wrapper.follow(self.POSITION))
-            with patch.object(Repeats, "before", None):
+            with patch("ordain_client.earlier.rebuild", None):
                 return [one.data async for one in wrapper.follow(self.POSITION, until="end")]
 
         with serving(self.BLOCKS) as client:
             self.assertEqual(asyncio.run(follow_twice(client)), [b"new"])
-        with serving(self.BLOCKS) as client, patch.object(Repeats, "before", None):
+        with serving(self.BLOCKS) as client, patch("ordain_client.earlier.rebuild", None):
             texts(client, 0)
             self.assertEqual(texts(client, self.POSITION), ["new"])
 
     def test_timeouts_do_not_restart_the_rereading(self) -> None:
-        before, may_end = Repeats.before, threading.Event()
+        may_end = threading.Event()
 
-        def slow(end: int, read: Read) -> Repeats:
+        def slow(end: int, read: Read) -> bytearray:
             may_end.wait()
-            return before(end, read)
+            return rebuild(end, read)
 
         async def follow_with_timeouts(client: Client) -> bytes:
             wrapper = asynchronous(client)
@@ -144,7 +154,7 @@ class ResumeTest(unittest.TestCase):
             asyncio.get_running_loop().call_later(0.5, may_end.set)
             return (await anext(wrapper.follow(self.POSITION))).data
 
-        with serving(self.BLOCKS) as client, patch.object(Repeats, "before", side_effect=slow) as rereads:
+        with serving(self.BLOCKS) as client, patch("ordain_client.earlier.rebuild", side_effect=slow) as rereads:
             self.assertEqual(asyncio.run(follow_with_timeouts(client)), b"new")
         self.assertEqual(rereads.call_count, 1)
 
