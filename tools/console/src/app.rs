@@ -4,15 +4,16 @@ use std::collections::VecDeque;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::status::NodeAccess;
+use client::status::{ClusterStatus, NodeAccess, cluster_status};
 use configtx::Bundle;
 use parking_lot::{Mutex, RwLock};
 use protos::SealedBlock;
-use sdk::tls::ClientTls;
+use sdk::deliver::DeliverService;
 use tokio::sync::watch;
 use tokio::time::timeout;
 use transaction_index::TransactionIndex;
 
+use crate::credentials::{Listeners, LoadListeners};
 use crate::live::{LiveState, Rate};
 use crate::refusal::Refusal;
 use crate::source::{Source, SourceError};
@@ -26,9 +27,8 @@ const FIRST_BLOCK_TIMEOUT: Duration = Duration::from_secs(6);
 #[derive(Debug)]
 pub(crate) struct App {
     pub(crate) source: Source,
-    /// The known operations and admin listeners.
-    pub(crate) nodes: Vec<NodeAccess>,
-    pub(crate) orderer_tls: Option<ClientTls>,
+    pub(crate) listeners: RwLock<Listeners>,
+    pub(crate) load_listeners: LoadListeners,
     pub(crate) live: watch::Sender<LiveState>,
     pub(crate) rate: Mutex<Rate>,
     /// `None` until a node has responded.
@@ -43,17 +43,40 @@ pub(crate) struct App {
 pub(crate) type ConfigAt = (u64, Arc<Bundle>);
 
 impl App {
-    pub(crate) fn new(source: Source, nodes: Vec<NodeAccess>, orderer_tls: Option<ClientTls>) -> Self {
+    pub(crate) fn new(source: Source, load_listeners: LoadListeners) -> Self {
+        let load_listeners: LoadListeners = match source.service {
+            DeliverService::Orderer => load_listeners,
+            DeliverService::Peer => |_| Some(Listeners::default()),
+        };
         Self {
+            listeners: RwLock::new(load_listeners(&source.file).unwrap_or_default()),
+            load_listeners,
             source,
-            nodes,
-            orderer_tls,
             live: watch::Sender::new(LiveState::default()),
             rate: Mutex::default(),
             index: RwLock::new(None),
             configs: Mutex::default(),
             findings: tokio::sync::Mutex::new(None),
         }
+    }
+
+    /// Reads the certificates and keys again. Returns `None` if one of them is unusable.
+    pub(crate) async fn reload(&self) -> Option<()> {
+        self.source.reload().ok()?;
+        *self.listeners.write() = (self.load_listeners)(&self.source.file)?;
+        *self.findings.lock().await = None;
+        Some(())
+    }
+
+    pub(crate) fn nodes(&self) -> Vec<NodeAccess> {
+        self.listeners.read().nodes.clone()
+    }
+
+    /// Queries the nodes that have an operations or admin listener.
+    pub(crate) async fn cluster_status(&self) -> ClusterStatus {
+        let mut nodes = self.nodes();
+        nodes.retain(NodeAccess::has_listener);
+        cluster_status(&nodes).await
     }
 
     /// Returns the state of the newest block, waiting until a node has responded.

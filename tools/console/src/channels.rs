@@ -20,8 +20,9 @@ use crate::live;
 use crate::refusal::Refusal;
 use crate::source::Source;
 
-/// Maximum number of open channels besides the default. Each has its own block cache and two streams.
-const OTHERS_MAX: usize = 4;
+/// Maximum number of open channels besides the default. Each has its own block cache and two streams. Tabs that poll more
+/// channels than this close each other's indexes.
+const OTHERS_MAX: usize = 16;
 /// Timeout for listing a node's channels.
 const LIST_TIMEOUT: Duration = Duration::from_secs(2);
 
@@ -87,25 +88,17 @@ impl Channels {
                 "check the channel name, and that the console's identity has read access to the channel";
             Refusal::not_found(format!("cannot open channel {channel}: {cause}"), next)
         };
-        let App {
-            source,
-            nodes,
-            orderer_tls,
-            ..
-        } = &*self.default;
+        let source = &self.default.source;
         let source =
             Source::new(&connection, source.service, source.is_pinned).map_err(|error| failed(&error))?;
         source.choose(true).await.map_err(|error| failed(&error))?;
-        Ok(App::new(source, nodes.clone(), orderer_tls.clone()))
+        Ok(App::new(source, self.default.load_listeners))
     }
 
     /// Returns the open channels, and those that the nodes list on their operations or admin listeners.
     pub(crate) async fn list(&self) -> ChannelList {
-        let listing = self
-            .default
-            .nodes
-            .iter()
-            .map(|node| timeout(LIST_TIMEOUT, listed_by(node)));
+        let nodes = self.default.nodes();
+        let listing = nodes.iter().map(|node| timeout(LIST_TIMEOUT, listed_by(node)));
         let mut channels: BTreeSet<String> =
             join_all(listing).await.into_iter().flatten().flatten().collect();
         channels.retain(|name| ChannelId::parse(name).is_ok());

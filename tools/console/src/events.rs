@@ -12,6 +12,7 @@ use tokio::sync::watch;
 
 use crate::app::App;
 use crate::live::{IndexProgress, LiveState};
+use crate::quorum::Quorum;
 use crate::refusal::Refusal;
 use crate::view::block::BlockLine;
 
@@ -23,6 +24,7 @@ struct Snapshot<'a> {
     newest: Option<&'a BlockLine>,
     index: &'a IndexProgress,
     resets: u64,
+    quorum: Quorum,
     /// Set while no node serves the channel.
     problem: Option<serde_json::Value>,
 }
@@ -34,6 +36,11 @@ pub(crate) fn snapshot(app: &App) -> Response {
         newest: live.newest.as_deref(),
         index: &live.index,
         resets: live.resets,
+        quorum: if live.is_stalled() {
+            Quorum::Lost
+        } else {
+            live.quorum
+        },
         problem: live.error.as_ref().map(Refusal::to_json),
     };
     Json(snapshot).into_response()

@@ -11,6 +11,8 @@
 //! |---|---|
 //! | `source` | fetches blocks from the first node that has them, and caches them |
 //! | `live`, `events` | follow the newest block, fill the index, and notify browsers |
+//! | `quorum` | checks whether the channel can order |
+//! | `credentials` | reloads certificates that were replaced |
 //! | `app`, `channels` | the state of one channel, and the open channels |
 //! | `view` | the JSON responses |
 //! | `routes` | the API |
@@ -26,10 +28,12 @@
 
 mod app;
 mod channels;
+mod credentials;
 mod events;
 mod guard;
 mod live;
 mod page;
+mod quorum;
 mod refusal;
 mod routes;
 mod source;
@@ -43,12 +47,10 @@ use std::path::PathBuf;
 use std::sync::Arc;
 use std::time::Duration;
 
-use client::status::NodeAccess;
 use http_server::http1;
 use http_server::tls::{Acceptor, Bounds, Incoming, TlsError, bind};
 use sdk::connection_file::ConnectionFileError;
 use sdk::deliver::DeliverService;
-use sdk::tls::ClientTls;
 use sdk::{ConnectionFile, HostPort};
 use settings::{Listen, ServerTls};
 use tokio_util::sync::CancellationToken;
@@ -58,6 +60,7 @@ use channels::Channels;
 use guard::Guard;
 use source::Source;
 
+pub use credentials::{Listeners, LoadListeners};
 pub use view::envelope::validation_code;
 
 /// Maximum number of connections, enough for a few dozen browsers. Each uses up to six.
@@ -73,10 +76,8 @@ pub struct Options {
     pub service: DeliverService,
     /// Whether to ignore the orderers that only the channel config lists.
     pub is_pinned: bool,
-    /// The known operations and admin listeners of the orderers.
-    pub nodes: Vec<NodeAccess>,
-    /// TLS settings for inspecting the consenters' certificates.
-    pub orderer_tls: Option<ClientTls>,
+    /// Prepares the orderers' listeners. It is called again when the certificates have changed.
+    pub load_listeners: LoadListeners,
     /// The address on which to serve the console.
     pub listen: Listen,
     /// TLS settings, required unless the listen address is a loopback address.
@@ -128,8 +129,7 @@ impl Console {
             connection,
             service,
             is_pinned,
-            nodes,
-            orderer_tls,
+            load_listeners,
             listen,
             tls,
             names,
@@ -158,11 +158,7 @@ impl Console {
         let address = HostPort(host.unwrap_or("localhost"), port);
         let link = format!("{scheme}://{address}/?token={token}");
         Ok(Self {
-            channels: Arc::new(Channels::new(
-                App::new(source, nodes, orderer_tls),
-                connection,
-                cache,
-            )),
+            channels: Arc::new(Channels::new(App::new(source, load_listeners), connection, cache)),
             guard: Arc::new(guard),
             incoming,
             link,

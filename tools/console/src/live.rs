@@ -15,6 +15,8 @@ use tokio::time::{sleep, timeout};
 use transaction_index::{BlockSummary, FillError, IndexError, TransactionIndex, fill, open_for};
 
 use crate::app::App;
+use crate::credentials;
+use crate::quorum::{self, Quorum};
 use crate::refusal::Refusal;
 use crate::view::block::BlockLine;
 
@@ -34,13 +36,21 @@ pub(crate) struct LiveState {
     pub(crate) newest: Option<Arc<BlockLine>>,
     /// The channel height, or 0 until a node has responded.
     pub(crate) height: u64,
-    /// Whether no node is currently ordering the channel.
+    /// Whether no node reports that it is ordering the channel.
     pub(crate) is_stale: bool,
+    pub(crate) quorum: Quorum,
     /// The block source's error, while no blocks are available.
     pub(crate) error: Option<Refusal>,
     pub(crate) index: IndexProgress,
     /// Number of times that the chain has been replaced since startup.
     pub(crate) resets: u64,
+}
+
+impl LiveState {
+    /// Whether the channel does not order, or the console may lack its newest blocks.
+    pub(crate) fn is_stalled(&self) -> bool {
+        self.is_stale || self.quorum == Quorum::Lost
+    }
 }
 
 /// The index contains the blocks in the half-open range `from..to`.
@@ -96,7 +106,12 @@ impl Rate {
 
 /// Follows the channel and fills the index. Never returns.
 pub(crate) async fn run(app: Arc<App>, cache: PathBuf) {
-    tokio::join!(follow(&app), index(&app, &cache));
+    tokio::join!(
+        follow(&app),
+        index(&app, &cache),
+        quorum::watch(&app),
+        credentials::watch(&app)
+    );
 }
 
 async fn follow(app: &App) {

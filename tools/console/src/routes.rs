@@ -55,6 +55,7 @@ pub(crate) fn router(channels: Arc<Channels>, guard: Arc<Guard>) -> Router {
         .route("/blocks/{number}/envelopes/{index}", get(one_envelope))
         .route("/blocks/{number}/envelopes/{index}/bytes", get(envelope_bytes))
         .route("/blocks/{number}/envelopes/{index}/payload", get(payload_bytes))
+        .route("/blocks/{number}/envelopes/{index}/match", get(payload_match))
         .route("/blocks/{number}/envelopes/{index}/proof", get(proof))
         .route("/search", get(search_payloads))
         .route("/activity", get(activity))
@@ -198,8 +199,8 @@ async fn overview(Extension(app): Channel) -> JsonResult<Overview> {
         program: cluster::program(&app).await,
         height: live.height,
         identity: app.source.msp_id.clone(),
+        stale: live.is_stalled(),
         index: live.index,
-        stale: live.is_stale,
     }))
 }
 
@@ -278,14 +279,27 @@ async fn envelope_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) ->
     Ok(download(&name, entry))
 }
 
-/// Returns the signed data of an envelope, or the whole block entry if the entry is not an envelope.
 async fn payload_bytes(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<Response, Refusal> {
     let (number, index) = numbers(path)?;
     let (_, entry) = envelope::entry(&app, number, index).await?;
     let name = format!("{}-{number}-{index}.payload", app.source.channel());
-    Ok(download(
-        &name,
-        Opened::open(entry.clone()).map_or(entry, |opened| opened.data),
+    Ok(download(&name, payload(entry)))
+}
+
+/// Returns the signed data of an envelope, or the whole block entry if the entry is not an envelope.
+fn payload(entry: Bytes) -> Bytes {
+    Opened::open(entry.clone()).map_or(entry, |opened| opened.data)
+}
+
+async fn payload_match(
+    Extension(app): Channel,
+    path: Numbers<(u64, usize)>,
+    query: Parameters<FindParameters>,
+) -> JsonResult<search::Match> {
+    let (number, index) = numbers(path)?;
+    let (_, entry) = envelope::entry(&app, number, index).await?;
+    Ok(Json(
+        search::locate(payload(entry), &parameters(query)?.text).await?,
     ))
 }
 
@@ -301,6 +315,7 @@ async fn proof(Extension(app): Channel, path: Numbers<(u64, usize)>) -> Result<R
     let name = format!("{}-{number}-{index}.proof", app.source.channel());
     let headers = [
         ("ordain-genesis-hash", hex::encode(proof.proven.genesis_hash)),
+        ("ordain-bft", proof.proven.is_bft.to_string()),
         ("ordain-discloses-block", proof.proven.discloses_block.to_string()),
     ];
     Ok((headers, download(&name, proof.bytes)).into_response())

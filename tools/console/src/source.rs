@@ -19,6 +19,7 @@ use sdk::{Client, ConnectionFile, Options};
 use tokio::sync::{Semaphore, SemaphorePermit};
 use tokio::time::timeout;
 
+use crate::credentials::{self, Certificates};
 use crate::refusal::Refusal;
 
 const CACHE_BYTES: usize = 32 << 20;
@@ -48,7 +49,9 @@ pub(crate) struct Source {
     fetches: Semaphore,
     /// Verifies blocks on BFT channels. `None` when reading from peers.
     client: Mutex<Option<Client>>,
-    file: ConnectionFile,
+    pub(crate) file: ConnectionFile,
+    /// The certificates with which the source was created.
+    pub(crate) first_certificates: Certificates,
 }
 
 #[derive(Clone, Debug, thiserror::Error)]
@@ -96,8 +99,10 @@ impl Source {
         service: DeliverService,
         is_pinned: bool,
     ) -> Result<Self, ConnectionFileError> {
+        let first_certificates = credentials::certificates(file);
         let (targets, signer) = (file.targets()?, file.signer()?);
         Ok(Self {
+            first_certificates,
             client: Mutex::new(verifying_client(file, service, is_pinned)),
             file: file.clone(),
             msp_id: file.identity.msp_id.clone(),
@@ -108,6 +113,14 @@ impl Source {
             cache: Mutex::default(),
             fetches: Semaphore::new(FETCHES_MAX),
         })
+    }
+
+    /// Reads the identity and the TLS files again, for all later requests.
+    pub(crate) fn reload(&self) -> Result<(), ConnectionFileError> {
+        let (targets, signer) = (self.file.targets()?, self.file.signer()?);
+        *self.client.lock() = verifying_client(&self.file, self.service, self.is_pinned);
+        *self.nodes.lock() = BlockSource::new(&targets, signer, self.service);
+        Ok(())
     }
 
     /// Forgets the cached blocks and verified configs.

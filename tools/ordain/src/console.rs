@@ -3,7 +3,7 @@
 use std::path::PathBuf;
 use std::time::Duration;
 
-use ordain_console::{Console, Options};
+use ordain_console::{Console, Listeners, Options};
 use sdk::connection_file::ConnectionFile;
 use sdk::deliver::DeliverService;
 use settings::{Listen, ServerTls};
@@ -77,21 +77,19 @@ impl Args {
             port: self.port,
         };
         let tls = self.tls_cert.zip(self.tls_key);
-        let (connection, service) = self.read.resolve()?;
-        let (nodes, orderer_tls) = match service {
-            DeliverService::Orderer => {
-                let nodes = listeners(&connection).await?;
-                (nodes.access, nodes.tls)
-            }
-            DeliverService::Peer => (Vec::new(), None),
-        };
+        let (mut connection, service) = self.read.resolve()?;
+        if service == DeliverService::Orderer {
+            let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::resolve(&connection, None)).await;
+            connection.admin_tls = admin_tls.unwrap_or(Ok(None))?;
+            // The console would start without the listeners, and hide this error.
+            Nodes::from_file(&connection)?;
+        }
         let channel = connection.channel.clone();
         let console = Console::open(Options {
             connection,
             service,
             is_pinned: crate::connect::is_pinned(),
-            nodes,
-            orderer_tls,
+            load_listeners: listeners,
             listen: self.listen.unwrap_or(loopback),
             tls: tls.map(|(certificate, private_key)| ServerTls {
                 private_key,
@@ -120,11 +118,11 @@ impl Args {
 }
 
 /// Returns the operations and admin listeners that the connection file names.
-async fn listeners(connection: &ConnectionFile) -> Result<Nodes, Failure> {
-    let admin_tls = timeout(ADMIN_PROBE_TIMEOUT, admin_tls::resolve(connection, None)).await;
-    Nodes::from_file(&ConnectionFile {
-        admin_tls: admin_tls.unwrap_or(Ok(None))?,
-        ..connection.clone()
+fn listeners(connection: &ConnectionFile) -> Option<Listeners> {
+    let nodes = Nodes::from_file(connection).ok()?;
+    Some(Listeners {
+        nodes: nodes.access,
+        orderer_tls: nodes.tls,
     })
 }
 

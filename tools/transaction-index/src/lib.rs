@@ -144,15 +144,12 @@ impl Filter {
     }
 
     fn accepts(&self, block: &BlockSummary) -> bool {
-        let has = |wanted: &Option<String>, names: &[String]| {
-            wanted.as_ref().is_none_or(|wanted| names.contains(wanted))
-        };
-        has(&self.organization, &block.organizations)
-            && has(&self.chaincode, &block.chaincodes)
-            && self
-                .kind
-                .as_ref()
-                .is_none_or(|kind| block.types.contains_key(kind))
+        fn has<'a>(wanted: Option<&str>, names: impl IntoIterator<Item = &'a String>) -> bool {
+            wanted.is_none_or(|wanted| names.into_iter().any(|name| name.eq_ignore_ascii_case(wanted)))
+        }
+        has(self.organization.as_deref(), &block.organizations)
+            && has(self.chaincode.as_deref(), &block.chaincodes)
+            && has(self.kind.as_deref(), block.types.keys())
     }
 }
 

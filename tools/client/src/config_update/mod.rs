@@ -9,10 +9,12 @@
 //! |---|---|
 //! | [`envelope`] | the file that signers exchange |
 //! | [`explain`] | an update's changes and required signatures |
+//! | [`plan_file`] | the file with several updates |
 //! | [`submit`] | waiting for the block with an update |
 
 pub mod envelope;
 pub mod explain;
+pub mod plan_file;
 pub mod submit;
 #[cfg(test)]
 mod tests;

@@ -54,13 +54,7 @@ impl ClusterStatus {
             return;
         }
         let ordering = tips.iter().flatten().filter(|tip| tip.is_fresh).count();
-        let needed = match entries(config).len() {
-            consenters if config.orderer().has_signature_quorum() => bft::quorum(consenters),
-            // A Raft node reports a missing leader only in a larger cluster (`docs/spec/behaviour.md` §5.8).
-            2 => 2,
-            _ => 1,
-        };
-        if ordering >= needed.min(endpoints.len()) {
+        if ordering >= fresh_tips_needed(config).min(endpoints.len()) {
             return;
         }
         let message = format!(
@@ -72,6 +66,16 @@ impl ClusterStatus {
             node.add_problem(signer.channel().as_str(), not_ordering(message.clone()));
         }
         self.verdict = self.verdict.max(Verdict::NotReady);
+    }
+}
+
+/// Returns how many consenters must report a fresh tip to show that the channel can order.
+pub fn fresh_tips_needed(config: &Bundle) -> usize {
+    match entries(config).len() {
+        consenters if config.orderer().has_signature_quorum() => bft::quorum(consenters),
+        // A Raft node reports a missing leader only in a larger cluster (`docs/spec/behaviour.md` §5.8).
+        2 => 2,
+        _ => 1,
     }
 }
 

@@ -17,6 +17,7 @@ use serde::Serialize;
 
 use crate::operations::OperationsClient;
 
+pub use external::fresh_tips_needed;
 pub use maintenance::{is_in_maintenance, maintenance_warning};
 pub use query::missing_members;
 

@@ -12,6 +12,23 @@ async fn rows_have_a_preview_and_payloads_download_as_signed() {
 }
 
 #[tokio::test]
+async fn truncated_preview_is_json_only_if_the_payload_parses() {
+    let json = json!([true, "pears ".repeat(99)]).to_string();
+    let payloads = [
+        json.as_bytes(),
+        &json.as_bytes()[..json.len() - 1],
+        b"order \"4711\": paid",
+    ];
+    let browser = Browser::open(CHANNEL, chain(&[&payloads]), Faults::default()).await;
+    let rows = browser.get("/api/blocks/1/envelopes").await;
+    let flags: Vec<_> = list(&rows["items"])
+        .iter()
+        .map(|row| &row["previewIsJson"])
+        .collect();
+    assert_eq!(json!(flags), json!([true, false, false]));
+}
+
+#[tokio::test]
 async fn search_returns_each_match_in_the_range_once() {
     let many = [&b"Pears"[..]; 150];
     let blocks = chain(&[
@@ -61,6 +78,7 @@ async fn message_pages_list_each_available_envelope_once() {
                 .map(|item| json!([item["block"], item["index"], item["preview"]])),
         );
         let Some(next) = page["next"].as_object() else {
+            assert_eq!(page["missing"], 2);
             break;
         };
         let query: Vec<_> = next

@@ -52,8 +52,7 @@ fn options(folder: &TempDir, channel: &str, address: &str) -> Options {
         },
         is_pinned: false,
         service: DeliverService::Orderer,
-        nodes: Vec::new(),
-        orderer_tls: None,
+        load_listeners: |_| Some(Listeners::default()),
         listen: Listen::parse("127.0.0.1:0").unwrap(),
         tls: None,
         names: Vec::new(),
@@ -213,6 +212,8 @@ async fn fabric_blocks_show_valid_links_data_and_signatures() {
             for check in ["link", "data", "signed"] {
                 assert_eq!(block[check]["ok"], true, "{channel} {number}: {}", block[check]);
             }
+            let needs_one_key = block["signed"]["text"].to_string().contains("One orderer's key");
+            assert_eq!(needs_one_key, number > 0 && channel == "raft-three");
             let signatures = list(&block["signatures"]);
             assert_eq!(signatures.is_empty(), number == 0);
             assert!(
@@ -250,7 +251,7 @@ async fn blocks_and_transactions_are_found_and_filtered() {
         json!([found["block"], found["envelope"]]),
         json!([1, with_id["index"]])
     );
-    let config = browser.get("/api/blocks?type=config").await;
+    let config = browser.get("/api/blocks?type=Config").await;
     let numbers: Vec<&Value> = list(&config["blocks"])
         .iter()
         .map(|block| &block["number"])
@@ -494,6 +495,26 @@ async fn channel_parameter_selects_another_channel() {
         browser.json("/api/overview?channel=No%20Name").await.0,
         StatusCode::BAD_REQUEST
     );
+}
+
+#[tokio::test]
+async fn ids_are_found_while_many_channels_are_open() {
+    let (orderer, address) = FakeOrderer::start_with_blocks(Faults::default(), CHANNEL, chain(&[])).await;
+    let blocks = chain(&[&[b"pears"]]);
+    let names = ["a", "b", "c", "d", "e", "f"];
+    for name in names {
+        orderer.set_blocks(name, &blocks);
+    }
+    let browser = Browser::open_at(CHANNEL, address).await;
+    for name in names.repeat(2) {
+        let path = format!("/api/find?channel={name}&text={}", hex::encode(blocks[1].hash()));
+        let mut response = browser.json(&path).await;
+        while response.0 == StatusCode::SERVICE_UNAVAILABLE {
+            response = browser.json(&path).await;
+        }
+        assert_eq!(response.1["block"], 1, "{response:?}");
+    }
+    assert_eq!(list(&browser.get("/api/channels").await["channels"]).len(), 7);
 }
 
 #[tokio::test]

@@ -16,7 +16,7 @@ async fn source_of(blocks: Vec<SealedBlock>, faults: Faults) -> (Arc<FakeOrderer
 #[tokio::test]
 async fn blocks_without_an_index_are_fetched_together() {
     let (orderer, source) = source_of(chain(&[&[&b"pears"[..]][..]; 160]), Faults::default()).await;
-    let app = App::new(source, Vec::new(), None);
+    let app = App::new(source, |_| None);
     app.live.send_modify(|live| live.height = 161);
     let blocks = view::blocks::blocks(&app, None, 100, transaction_index::Filter::default()).await;
     assert_eq!(

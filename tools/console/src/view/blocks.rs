@@ -1,11 +1,13 @@
 //! Lists blocks page by page, and looks up a block by number, hash or transaction id.
 
 use std::sync::Arc;
+use std::time::Duration;
 
 use axum::http::StatusCode;
 use protos::SealedBlock;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
+use tokio::time::timeout;
 use transaction_index::{BlockSummary, Filter, IdPrefix, IndexError, Lookup, Selection, TransactionIndex};
 
 use super::block::BlockLine;
@@ -19,6 +21,8 @@ pub(crate) const COUNT_MAX: usize = 200;
 const SEARCHED_MAX: u64 = 20_000;
 /// Number of blocks shown in the charts.
 const ACTIVITY_BLOCKS: usize = 500;
+/// How long a lookup waits for the index, which writes new blocks once per second.
+const INDEX_TIMEOUT: Duration = Duration::from_secs(3);
 
 #[derive(Debug, Serialize)]
 pub(crate) struct BlockPage {
@@ -184,12 +188,11 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             envelope: None,
         });
     }
-    let lookup = match (&prefix, app.index()) {
-        (Ok(prefix), Some(index)) => index
-            .find_prefix(prefix, live.index.to)
-            .map_err(|error| unusable(&error))?,
-        _ => Lookup::Missing,
+    let lookup = match &prefix {
+        Ok(prefix) => look_up(app, prefix, live.height).await?,
+        Err(_) => Lookup::Missing,
     };
+    let oldest = app.live.borrow().index.from;
     let newest = live.height.saturating_sub(1);
     Err(match (lookup, number, prefix) {
         (Lookup::Unique(found), ..) => {
@@ -208,23 +211,41 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
             format!("the search text is neither a block number nor an id: {error}"),
             "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",
         ),
-        (.., Ok(_)) if live.index.to < live.height => Refusal::not_found(
-            "no indexed block or transaction has this id",
-            format!(
-                "the index has reached block {} of {newest}; try again later",
-                live.index.to.saturating_sub(1)
-            ),
-        ),
-        (.., Ok(_)) if live.is_stale => Refusal::not_found(
-            format!(
-                "id not found in blocks {} to {newest}, but there may be newer blocks",
-                live.index.from
-            ),
+        (.., Ok(_)) if live.is_stalled() => Refusal::not_found(
+            format!("id not found in blocks {oldest} to {newest}, but there may be newer blocks"),
             "search again when a node is ordering the channel",
         ),
         (.., Ok(_)) => Refusal::not_found(
-            format!("id not found in blocks {} to {newest}", live.index.from),
+            format!("id not found in blocks {oldest} to {newest}"),
             "check the id and the channel",
         ),
+    })
+}
+
+/// Reports an id as missing only if the index has all blocks below `height`.
+async fn look_up(app: &App, prefix: &IdPrefix, height: u64) -> Result<Lookup, Refusal> {
+    let mut live = app.live.subscribe();
+    let search = async {
+        loop {
+            let indexed = live.borrow_and_update().index.to;
+            match app.index().map(|index| index.find_prefix(prefix, indexed)) {
+                Some(Ok(Lookup::Missing)) if indexed < height => {}
+                Some(lookup) => return lookup.map_err(|error| unusable(&error)),
+                None => {}
+            }
+            // The sender lives as long as the app.
+            let _ = live.changed().await;
+        }
+    };
+    timeout(INDEX_TIMEOUT, search).await.unwrap_or_else(|_| {
+        let error = format!(
+            "the index has only reached height {} of {height}",
+            app.live.borrow().index.to
+        );
+        Err(Refusal::new(
+            StatusCode::SERVICE_UNAVAILABLE,
+            error,
+            "try again later",
+        ))
     })
 }

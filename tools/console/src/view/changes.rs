@@ -16,8 +16,6 @@ use crate::refusal::Refusal;
 
 /// Maximum number of config blocks per response. Each needs several requests to a node.
 const BLOCKS_MAX: usize = 10;
-const CHANGES_MAX: usize = 200;
-const CHANGE_CHARS_MAX: usize = 1000;
 const SIGNERS_MAX: usize = 100;
 
 #[derive(Debug, Serialize)]
@@ -116,33 +114,27 @@ fn full_name(signer: &AnyIdentity) -> String {
     format!("{} of {}", name(&signer.name().subject), name(signer.msp_id()))
 }
 
-/// Formats each change as one line. Omits groups whose only change is their version, because their changed members are
-/// listed separately.
+/// Formats each change in full; the limits of a config bound the result. Omits groups whose only change is their version,
+/// because their changed members are listed separately.
 pub(crate) fn lines(changes: &[Change]) -> Vec<String> {
     let is_shown = |change: &&Change| {
         change.key.kind != Kind::Group || change.what() != ChangeKind::Changed || !change.details.is_empty()
     };
-    let mut shown = changes.iter().filter(is_shown);
-    let mut lines: Vec<String> = shown.by_ref().take(CHANGES_MAX).map(line).collect();
-    let left = shown.count();
-    if left > 0 {
-        lines.push(format!(
-            "{left} more changes are not shown; `ordain config fetch` prints the whole config"
-        ));
-    }
-    lines
+    changes.iter().filter(is_shown).map(describe).collect()
 }
 
-fn line(change: &Change) -> String {
+/// Returns one line for the element, and one for each detail.
+fn describe(change: &Change) -> String {
     let what = match change.what() {
         ChangeKind::Added => "added",
         ChangeKind::Removed => "removed",
         ChangeKind::Changed => "changed",
     };
-    let details: Vec<String> = change.details.iter().map(detail).collect();
-    let colon = if details.is_empty() { "" } else { ": " };
-    let line = format!("{} {what}{colon}{}", change.key.path, details.join("; "));
-    visible(&line, CHANGE_CHARS_MAX)
+    let colon = if change.details.is_empty() { "" } else { ":" };
+    let element = format!("{} {what}{colon}", change.key.path);
+    let lines = std::iter::once(element).chain(change.details.iter().map(detail));
+    let lines: Vec<String> = lines.map(|line| visible(&line, usize::MAX)).collect();
+    lines.join("\n")
 }
 
 fn detail(Detail { name, old, new }: &Detail) -> String {
@@ -153,5 +145,31 @@ fn detail(Detail { name, old, new }: &Detail) -> String {
         (Some(old), None) => format!("removed {name} {old}"),
         (None, Some(new)) => format!("{name} {new}"),
         (None, None) => name.clone(),
+    }
+}
+
+#[cfg(test)]
+mod tests {
+    use configtx::tree::Key;
+
+    use super::*;
+
+    #[test]
+    fn large_changes_have_one_full_line_for_each_detail() {
+        let detail = |number| Detail {
+            name: format!("consenter {number}"),
+            old: None,
+            new: Some("x".repeat(2000) + "\nend"),
+        };
+        let change = Change {
+            key: Key::value("/Channel/Orderer/Orderers"),
+            old_version: None,
+            new_version: Some(0),
+            details: (1..=4).map(detail).collect(),
+        };
+        let shown = lines(&vec![change; 300]);
+        let last: Vec<_> = shown[299].lines().collect();
+        assert_eq!((last.len(), last[0]), (5, "/Channel/Orderer/Orderers added:"));
+        assert_eq!(last[4], format!("consenter 4 {}\\nend", "x".repeat(2000)));
     }
 }

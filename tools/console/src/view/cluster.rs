@@ -7,7 +7,7 @@ use std::time::{Duration, Instant, SystemTime};
 
 use client::consenters::RunningNodes;
 use client::diagnostics::{Code, Finding, Severity, certificates, channel, config, nodes};
-use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus, cluster_status};
+use client::status::{ChannelStatus, ClusterStatus, NodeAccess, NodeStatus};
 use configtx::Bundle;
 use node_api::participation::{ChannelInfo, Status};
 use sdk::blocks::Tip;
@@ -96,13 +96,7 @@ pub(crate) struct Findings {
 type Basis = (Option<u64>, Vec<Option<bool>>);
 
 pub(crate) async fn cluster(app: &App) -> ClusterView {
-    let with_listeners: Vec<NodeAccess> = app
-        .nodes
-        .iter()
-        .filter(|node| node.has_listener())
-        .cloned()
-        .collect();
-    let ((addresses, responses), status) = tokio::join!(app.source.survey(), cluster_status(&with_listeners));
+    let ((addresses, responses), status) = tokio::join!(app.source.survey(), app.cluster_status());
     let ordering: Vec<_> = responses
         .iter()
         .map(|tip| Some(tip.as_ref().ok()?.is_fresh))
@@ -112,7 +106,7 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         .rate
         .lock()
         .per_second(Instant::now())
-        .filter(|_| ordering.contains(&Some(true)));
+        .filter(|_| ordering.contains(&Some(true)) && !app.live.borrow().is_stalled());
     let found = config_findings(app, ordering).await;
     let all = [nodes::findings(&status), found].concat();
     let mut findings: Vec<FindingView> = all.iter().filter_map(|finding| view(finding, &all)).collect();
@@ -125,7 +119,7 @@ pub(crate) async fn cluster(app: &App) -> ClusterView {
         leader: leader(&status, channel),
         rate: rate.map(|(per_second, blocks)| RateView { per_second, blocks }),
         findings,
-        missing_listeners: missing_listeners(&app.nodes, app.source.service),
+        missing_listeners: missing_listeners(&app.nodes(), app.source.service),
     }
 }
 
@@ -198,8 +192,9 @@ async fn config_findings(app: &App, states: Vec<Option<bool>>) -> Vec<Finding> {
 }
 
 async fn examine(app: &App, config: &Bundle) -> Result<Vec<Finding>, Refusal> {
-    let tls = match &app.orderer_tls {
-        Some(tls) => tls.clone(),
+    let tls = app.listeners.read().orderer_tls.clone();
+    let tls = match tls {
+        Some(tls) => tls,
         None => ClientTls::for_authorities([], None).map_err(Refusal::unreadable)?,
     };
     let mut findings =
@@ -312,7 +307,7 @@ fn missing_listeners(nodes: &[NodeAccess], service: DeliverService) -> Vec<Strin
 
 /// Returns the orderers' implementation and version, if the first one responds in time.
 pub(crate) async fn program(app: &App) -> Option<String> {
-    let operations = app.nodes.iter().find_map(|node| node.operations.as_ref())?;
+    let operations = app.nodes().into_iter().find_map(|node| node.operations)?;
     let ask = async {
         match operations.readiness().await {
             Ok(readiness) => Some(format!("Ordain {}", name(&readiness.version))),

@@ -12,7 +12,7 @@ use transaction_index::EnvelopeHead;
 
 use super::agent::AgentMessage;
 use super::changes::last_signers;
-use super::payload::{PREVIEW_CHARS_MAX, Payload, preview};
+use super::payload::{PREVIEW_CHARS_MAX, Payload, is_json, preview, unwrapped};
 use super::transaction::{self, FabricTransaction};
 use super::{Check, Signer, name, time};
 use crate::app::App;
@@ -42,6 +42,8 @@ pub(crate) struct EnvelopeLine {
     action: Option<String>,
     /// The start of the payload, or a summary if it is decoded.
     preview: String,
+    /// Whether the preview is the start of valid JSON, which a truncated text cannot show.
+    preview_is_json: bool,
     pub(crate) verdict: Verdict,
 }
 
@@ -128,11 +130,12 @@ impl EnvelopeLine {
             chaincode: head.chaincode.as_deref().map(name),
             function: fabric.and_then(transaction::function),
             action: agent.map(|agent| format!("{} {}", agent.module, agent.action)),
+            preview_is_json: summary.is_none() && is_json(unwrapped(data)),
             preview: summary.unwrap_or_else(|| {
                 if is_config {
                     String::new()
                 } else {
-                    preview(super::payload::unwrapped(data), PREVIEW_CHARS_MAX)
+                    preview(unwrapped(data), PREVIEW_CHARS_MAX)
                 }
             }),
             verdict: verdicts.get(index),
@@ -195,7 +198,7 @@ pub(crate) async fn entry(app: &App, number: u64, index: usize) -> Result<(Block
         Refusal::new(
             StatusCode::NOT_FOUND,
             error,
-            format!("the block has {count} envelopes, numbered from 0"),
+            format!("envelopes are numbered from 0, and the block has {count}"),
         )
     })?;
     Ok((block, entry))

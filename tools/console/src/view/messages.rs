@@ -36,6 +36,8 @@ pub(crate) struct MessagePage {
     next: Option<Start>,
     /// The page of newer messages, which may overlap this one.
     previous: Option<Start>,
+    /// The block at which the list ends because no node has it.
+    missing: Option<u64>,
 }
 
 #[derive(Debug, Serialize)]
@@ -62,7 +64,10 @@ pub(crate) async fn messages(app: &App, start: Start) -> Result<MessagePage, Ref
         let wanted = PAGE_ITEMS + 1 - page.items.len();
         let sealed = match read_backwards(app, block, wanted, |block, all| limit(block).unwrap_or(all)).await
         {
-            Err(SourceError::Missing { .. }) if bytes > 0 => break,
+            Err(SourceError::Missing { .. }) if bytes > 0 => {
+                page.missing = Some(block);
+                break;
+            }
             sealed => sealed?,
         };
         bytes += sealed.bytes().len();

@@ -43,6 +43,8 @@ use serde::Serialize;
 const TEXT_BYTES_MAX: usize = 4 << 10;
 /// Maximum length of a name in characters. Longer names are truncated.
 const NAME_CHARS_MAX: usize = 256;
+/// Longer words, such as hashes, may be truncated in the middle.
+const WORD_CHARS_MAX: usize = 40;
 /// Maximum number of entries shown for each list in a transaction.
 const ENTRIES_MAX: usize = 200;
 
@@ -75,8 +77,10 @@ pub(crate) struct Omissions(Vec<String>);
 
 impl Omissions {
     fn add(&mut self, count: usize, what: &str) {
-        if count > 0 {
-            self.0.push(format!("{count} {what}"));
+        match count {
+            0 => {}
+            1 => self.0.push(format!("1 of the {what}")),
+            _ => self.0.push(format!("{count} {what}")),
         }
     }
 
@@ -119,9 +123,13 @@ impl Excerpt {
 
     fn new(bytes: &[u8], text: Option<&str>) -> Self {
         let hex = || hex::encode(&bytes[..bytes.len().min(TEXT_BYTES_MAX / 2)]);
+        let whole_words = |text: &str| {
+            let longer = String::from_utf8_lossy(&bytes[..bytes.len().min(text.len() + 4 * WORD_CHARS_MAX)]);
+            text[..word_start(&longer, text.len())].to_owned()
+        };
         Self {
             kind: if text.is_some() { "text" } else { "hex" },
-            text: text.map_or_else(hex, str::to_owned),
+            text: text.map_or_else(hex, whole_words),
             bytes: bytes.len(),
         }
     }
@@ -170,16 +178,39 @@ fn one_line(text: &str, chars_max: usize) -> String {
 }
 
 fn shortened(text: &str, chars_max: usize, is_escaped: fn(char) -> bool) -> String {
-    let (mut chars, mut shown) = (text.chars(), String::new());
-    for char in chars.by_ref().take(chars_max) {
+    let limit = text.char_indices().nth(chars_max);
+    let end = limit.map_or(text.len(), |(at, _)| word_start(text, at));
+    let mut shown = String::new();
+    for char in text[..end].chars() {
         if is_escaped(char) {
             shown.extend(char.escape_default());
         } else {
             shown.push(char);
         }
     }
-    shown.extend(chars.next().map(|_| '…'));
+    shown.extend(limit.map(|_| '…'));
     shown
+}
+
+/// Moves the character boundary `at` back to the start of its word or number, because `15` must not stand for `1500`.
+fn word_start(text: &str, at: usize) -> usize {
+    let (before, after) = text.split_at(at);
+    let start = |is_inside: fn(&char) -> bool| {
+        let head: String = before
+            .chars()
+            .rev()
+            .take_while(is_inside)
+            .take(WORD_CHARS_MAX)
+            .collect();
+        match after.chars().take_while(is_inside).take(WORD_CHARS_MAX).count() {
+            0 => Some(at),
+            tail => (head.chars().count() + tail < WORD_CHARS_MAX).then(|| at - head.len()),
+        }
+    };
+    // Punctuation belongs to `1,500.00`, but separates the items of a long list without spaces.
+    start(|char| !char.is_whitespace() && *char != '"')
+        .or_else(|| start(|char| char.is_alphanumeric()))
+        .unwrap_or(at)
 }
 
 /// Lets an item of a list have its own writing direction, so that it cannot change places with its neighbours.
@@ -276,6 +307,27 @@ mod tests {
         assert_eq!(name("דנה\u{200f} 1"), "דנה\u{200f} 1");
         assert_eq!(name("a\u{2066}.\u{2069}"), r"a\u{2066}.\u{2069}");
         assert_eq!(name_from_bytes(b"a\xff"), r"a\xff");
+    }
+
+    #[test]
+    fn truncation_keeps_words_and_numbers_whole() {
+        let list = "1500,".repeat(20);
+        for (text, chars_max, shown) in [
+            ("pay 1500 now", 6, "pay …"),
+            ("pay 1,500.25 now", 9, "pay …"),
+            ("pay 1500 now", 8, "pay 1500…"),
+            ("1500", 2, "…"),
+            ("לא לשלם", 5, "לא …"),
+            (&list, 7, "1500,…"),
+            (&"ab".repeat(32), 4, "abab…"),
+        ] {
+            assert_eq!(one_line(text, chars_max), shown);
+        }
+        let padding = " ".repeat(TEXT_BYTES_MAX - 2);
+        assert_eq!(
+            Excerpt::from_bytes(format!("{padding}1500").as_bytes()).text,
+            padding
+        );
     }
 
     #[test]

@@ -3,9 +3,10 @@
 use protos::envelope::Opened;
 use protos::wire::common::HeaderType;
 use serde::Serialize;
+use serde::de::IgnoredAny;
 use serde_json::value::RawValue;
 
-use super::{one_line, readable, transaction};
+use super::{WORD_CHARS_MAX, one_line, readable, transaction};
 
 /// Larger payloads are not part of the JSON response. They have their own route.
 const SHOWN_BYTES_MAX: usize = 256 << 10;
@@ -82,11 +83,16 @@ pub(crate) fn unwrapped(data: &[u8]) -> &[u8] {
     protos::peer_data::content(data).filter(is_text).unwrap_or(data)
 }
 
+/// Whether `data` is a JSON object or array.
+pub(crate) fn is_json(data: &[u8]) -> bool {
+    matches!(data.trim_ascii_start(), [b'{' | b'[', ..]) && serde_json::from_slice::<IgnoredAny>(data).is_ok()
+}
+
 /// Formats the start of `data` on one line, as text if possible.
 pub(crate) fn preview(data: &[u8], chars_max: usize) -> String {
     // A character has at most four bytes, so truncated input always gets its ellipsis.
     let hex = || format!("0x{}", hex::encode(&data[..data.len().min(PREVIEW_CHARS_MAX)]));
-    let text = readable(data, 4 * PREVIEW_CHARS_MAX + 4).map_or_else(hex, str::to_owned);
+    let text = readable(data, 4 * (PREVIEW_CHARS_MAX + WORD_CHARS_MAX)).map_or_else(hex, str::to_owned);
     one_line(&text, chars_max)
 }
 

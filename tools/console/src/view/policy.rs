@@ -79,10 +79,12 @@ fn sentence(policy: &PolicyState) -> String {
 
 /// Returns the signatures that are still required to satisfy all these policies.
 pub(crate) fn remaining<'a>(policies: impl Iterator<Item = &'a PolicyState>) -> String {
-    let needs: Vec<Need> = policies
-        .filter(|policy| !policy.satisfied)
-        .map(Need::from_policy)
-        .collect();
+    let mut needs = Vec::new();
+    for need in policies.filter(|policy| !policy.satisfied).map(Need::from_policy) {
+        if !needs.contains(&need) {
+            needs.push(need);
+        }
+    }
     visible(&Need::group(needs.len(), needs).phrase(), PHRASE_CHARS_MAX)
 }
 

@@ -12,11 +12,11 @@ use protos::SealedBlock;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
 use serde::{Deserialize, Serialize};
-use tokio::task::spawn_blocking;
+use tokio::task::{JoinError, spawn_blocking};
 
 use super::agent::AgentMessage;
 use super::envelope::{EnvelopeLine, Verdicts};
-use super::{one_line, spelling};
+use super::{one_line, spelling, word_start};
 use crate::app::App;
 use crate::refusal::Refusal;
 use crate::source::SourceError;
@@ -29,6 +29,8 @@ const TEXT_BYTES_MAX: usize = 1024;
 const BLOCKING_BYTES_MIN: usize = 64 << 10;
 /// Bytes shown before and after a match.
 const CONTEXT_BYTES: (usize, usize) = (24, 120);
+/// Maximum length of a match that can be located. Two levels of JSON escapes make a character seven bytes long.
+const MATCH_BYTES_MAX: usize = 16 * TEXT_BYTES_MAX;
 
 #[derive(Debug, Deserialize)]
 pub(crate) struct SearchQuery {
@@ -113,10 +115,7 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         let matches = if block.bytes().len() < BLOCKING_BYTES_MIN {
             find()
         } else {
-            spawn_blocking(find).await.map_err(|error| {
-                let error = format!("the search failed: {error}");
-                Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error, "try again")
-            })?
+            spawn_blocking(find).await.map_err(|error| failed(&error))?
         };
         if matches.is_empty() {
             continue;
@@ -144,6 +143,26 @@ pub(crate) async fn search(app: &App, query: SearchQuery) -> Result<SearchPage, 
         }
     }
     Ok(page)
+}
+
+#[derive(Debug, Serialize)]
+pub(crate) struct Match {
+    /// `None` if the payload's bytes have no match, as when only an agent's decoded fields have one.
+    offset: Option<usize>,
+}
+
+/// Finds the first match of `text` in `payload`.
+pub(crate) async fn locate(payload: Bytes, text: &str) -> Result<Match, Refusal> {
+    let needle = Needle::new(text)?;
+    let offset = spawn_blocking(move || needle.offset(&payload)).await;
+    offset
+        .map(|offset| Match { offset })
+        .map_err(|error| failed(&error))
+}
+
+fn failed(error: &JoinError) -> Refusal {
+    let error = format!("the search failed: {error}");
+    Refusal::new(StatusCode::INTERNAL_SERVER_ERROR, error, "try again")
 }
 
 /// Returns a value that differs between blocks with different signing configs.
@@ -210,6 +229,19 @@ impl Needle {
             .or_else(|| self.in_bytes(data))
     }
 
+    /// Bisects, because a search in normalised text does not yield the position in the original bytes.
+    fn offset(&self, data: &[u8]) -> Option<usize> {
+        let has_match = |part: &[u8]| self.in_data(part).or_else(|| self.in_bytes(part)).is_some();
+        let window = |start: usize| &data[start..data.len().min(start + 2 * MATCH_BYTES_MAX)];
+        let mut starts = (0..data.len()).step_by(MATCH_BYTES_MAX);
+        let start = starts.find(|start| has_match(window(*start)))?;
+        let window = window(start);
+        let offsets: Vec<usize> = (0..window.len()).collect();
+        let end = offsets.partition_point(|end| !has_match(&window[..*end]));
+        let after = offsets[..end].partition_point(|start| has_match(&window[*start..end]));
+        Some(start + after.saturating_sub(1))
+    }
+
     fn in_data(&self, data: &[u8]) -> Option<String> {
         if let Some(sieve) = &self.sieve {
             self.in_text(&sieve.candidates(data))?;
@@ -230,10 +262,8 @@ impl Needle {
         let text = spelling::composed(text);
         let found = spelling::find(&text, &self.text)?;
         let start = (0..=found.saturating_sub(CONTEXT_BYTES.0)).rfind(|at| text.is_char_boundary(*at))?;
-        let excerpt = one_line(
-            &text[start..],
-            CONTEXT_BYTES.0 + self.text.len() + CONTEXT_BYTES.1,
-        );
+        let start = word_start(&text, start);
+        let excerpt = one_line(&text[start..], found - start + self.text.len() + CONTEXT_BYTES.1);
         Some(if start > 0 {
             format!("…{excerpt}")
         } else {
@@ -274,6 +304,25 @@ mod tests {
                 Some(format!("\u{fffd}{excerpt}\u{fffd}"))
             );
         }
+    }
+
+    #[test]
+    fn first_match_is_located_in_the_original_bytes() {
+        for padding in [0, 5, MATCH_BYTES_MAX - 1, 100_000] {
+            let before = [r"\u00e4ß ".repeat(padding / 9).as_bytes(), b"\xff "].concat();
+            let data = [&before, r"Z\u00fcrich or Zürich".as_bytes()].concat();
+            for typed in ["zürich", "0x5a5c"] {
+                assert_eq!(Needle::new(typed).unwrap().offset(&data), Some(before.len()));
+            }
+            assert_eq!(Needle::new("Bern").unwrap().offset(&data), None);
+        }
+    }
+
+    #[test]
+    fn excerpt_does_not_start_inside_a_number() {
+        let text = format!("pay 1500 {}pears", "x ".repeat(10) + " ");
+        let excerpt = Needle::new("pears").unwrap().in_text(&text).unwrap();
+        assert!(excerpt.starts_with("…1500 "), "{excerpt}");
     }
 
     #[test]

@@ -260,7 +260,7 @@ mod tests {
             .into();
         let read = FabricTransaction::read(&two, None).unwrap();
         assert_eq!(read.function, "First");
-        assert_eq!(read.not_shown.0, ["1 further actions"]);
+        assert_eq!(read.not_shown.0, ["1 of the further actions"]);
         assert_eq!(arguments_preview(&two).unwrap(), "a, b");
     }
 

@@ -60,6 +60,8 @@ export interface LiveState {
   index: IndexProgress;
   /** How often the chain has been replaced since the console started. */
   resets: number;
+  /** Whether enough consenters are ordering. */
+  quorum: 'present' | 'lost' | 'unknown';
   /** Set while no node serves the channel. */
   problem: { error: string; next: string } | null;
 }
@@ -84,6 +86,8 @@ export interface EnvelopeSummary {
   /** Module and action of an agent's transaction. */
   action: string | null;
   preview: string;
+  /** Whether the preview is the start of valid JSON. */
+  previewIsJson: boolean;
   verdict: Verdict;
 }
 
@@ -120,6 +124,12 @@ export interface SearchResults {
   to: number;
   /** Number of blocks that no node has. */
   missing: number;
+}
+
+/** The block or envelope that has a number or an ID. */
+export interface Found {
+  block: number;
+  envelope: number | null;
 }
 
 export interface Activity {
@@ -214,6 +224,8 @@ export interface MessagePage {
   items: (EnvelopeSummary & { block: number })[];
   next: MessageStart | null;
   previous: MessageStart | null;
+  /** The block at which the list ends because no node has it. */
+  missing: number | null;
 }
 
 export interface MessageStart {
@@ -277,18 +289,25 @@ export interface Loaded<T> {
   problem?: Problem;
 }
 
+/**
+ * - `live`: the channel is ordering, and the page shows its newest block.
+ * - `connected`: a node serves blocks, but the console cannot see whether the channel is ordering.
+ * - `stalled`: a node serves blocks, but is not ordering.
+ * - `disconnected`: the page does not reach the console, or the console reaches no node.
+ */
+export type Liveness = 'live' | 'connected' | 'stalled' | 'disconnected';
+
 export interface Live {
   overview?: Overview;
   newest?: BlockSummary;
   height: number;
-  /** Whether the page reaches the console, and the console reaches a node. */
-  connected: boolean;
+  liveness: Liveness;
   problem?: Problem;
   /** Changes whenever a response may have become outdated. */
   revision: string;
 }
 
-export const Channel = createContext<Live>({ height: 0, connected: false, revision: '' });
+export const Channel = createContext<Live>({ height: 0, liveness: 'disconnected', revision: '' });
 
 /** Minimum time between two requests for the same data, so that a busy channel stays readable. */
 const RELOAD_SECONDS = 1;

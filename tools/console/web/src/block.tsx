@@ -6,7 +6,7 @@ import { EnvelopeRow } from './envelope';
 import { commonName, count, counted, signerNames, size } from './format';
 import { Checked, Copied, Download, Fact, Facts, Pending, Time } from './parts';
 import { NONE_SEEN, Rows, useLoaded } from './rows';
-import { apiUrl, viewUrl } from './urls';
+import { apiUrl, searchUrl, viewUrl } from './urls';
 
 const ROW_HEIGHT = 52;
 
@@ -22,10 +22,14 @@ export function BlockPage({ number: at }: { number: number }) {
     // A check also fails while the nodes that it needs are unavailable.
     isFinal: isVerified,
   });
+  // A number in the search box may also be a part of a payload.
+  const { typed } = useLocation().query;
+  const oldest = useContext(Channel).overview?.index.from ?? 0;
   return (
     <section class="page split fill">
       <header class="title">
         <h1>Block {count(at)}</h1>
+        {typed && <a href={searchUrl(typed, oldest)}>Search the payloads for “{typed}” instead</a>}
         <Neighbours at={at} />
       </header>
       <Pending value={block} problem={problem ?? (block && !isVerified(block) ? UNVERIFIED : undefined)} />
@@ -52,7 +56,8 @@ function Neighbours({ at }: { at: number }) {
     const follow = (event: KeyboardEvent) => {
       const address = { ArrowLeft: before, ArrowRight: after }[event.key];
       const typing = event.target instanceof HTMLInputElement;
-      if (address && !typing && !event.altKey && !event.ctrlKey && !event.metaKey) route(address);
+      const hasModifier = event.altKey || event.ctrlKey || event.metaKey || event.shiftKey;
+      if (address && !typing && !hasModifier) route(address);
     };
     addEventListener('keydown', follow);
     return () => removeEventListener('keydown', follow);

@@ -2,7 +2,7 @@ import { useCallback, useContext, useEffect, useLayoutEffect, useRef, useState }
 import { useLocation } from 'preact-iso';
 import { type BlockPage, type BlockSummary, Channel, type ConfigView, FINAL, useResponse } from './api';
 import { count, counted, kinds, size } from './format';
-import { Pending, Time } from './parts';
+import { Pending, Time, Words } from './parts';
 import { NONE_SEEN, ROWS_MAX, Rows, useLoaded } from './rows';
 import { apiUrl, numberIn, viewUrl } from './urls';
 import { useKept } from './visit';
@@ -214,7 +214,7 @@ function BlockRow({ number, block, arrived }: BlockRowProps) {
     <a class={arrived ? 'block-row arrived' : 'block-row'} href={viewUrl(`/blocks/${number}`)}>
       <b>{count(number)}</b>
       <Time utc={block.time} />
-      <span class={block.isConfig ? 'config' : ''}>{kinds(block.types)}</span>
+      <Words class={block.isConfig ? 'config' : ''}>{kinds(block.types)}</Words>
       <span>{size(block.bytes)}</span>
       <code>{block.hash.slice(0, 16)}</code>
     </a>

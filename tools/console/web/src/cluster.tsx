@@ -1,7 +1,8 @@
-import { type ClusterView, type NodeView, useResponse } from './api';
+import { useContext } from 'preact/hooks';
+import { Channel, type ClusterView, type NodeView, useResponse } from './api';
 import { Charts } from './charts';
 import { counted, rate, size } from './format';
-import { Expiry, Mark, Pending, Table } from './parts';
+import { Expiry, Mark, Pending, Table, withCode } from './parts';
 import { apiUrl } from './urls';
 
 const REFRESH_SECONDS = 2;
@@ -22,7 +23,8 @@ export function ClusterPage() {
 
 function Summary({ cluster }: { cluster: ClusterView }) {
   const { leader, rate: recent } = cluster;
-  const load = recent?.blocks ? `${rate(recent.perSecond)} envelopes per second in the last minute` : 'idle';
+  if (useContext(Channel).liveness === 'stalled') return <span class="warn">not ordering</span>;
+  const load = recent?.blocks ? `${counted(recent.perSecond, 'envelope', rate)} per second in the last minute` : 'idle';
   return <span class="quiet">{[leader && `Leader ${leader}`, recent && load].filter(Boolean).join(' · ')}</span>;
 }
 
@@ -77,7 +79,7 @@ function Findings({ findings }: { findings: ClusterView['findings'] }) {
               {consequence.text}
             </p>
           ))}
-          {next && <p>{next}</p>}
+          {next && <p>{withCode(next)}</p>}
         </li>
       ))}
     </ul>

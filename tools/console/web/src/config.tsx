@@ -101,7 +101,7 @@ function Update({ config }: { config: number }) {
           }}
         />
         <b>Choose a config update file</b>{' '}
-        <small>to see its changes and its missing signatures. Nothing is sent to the channel.</small>
+        <small>or a plan, to see its changes and its missing signatures. Nothing is sent to the channel.</small>
       </label>
       {upload && <Upload key={`${upload.serial} ${config}`} file={upload.file} body={upload.body} />}
     </>
@@ -145,9 +145,18 @@ const Explained = ({ answer, file }: { answer: Explanation; file: string }) => (
 export const Changes = ({ changes }: { changes: string[] }) => (
   <ul class="changes" aria-label="Changes">
     {changes.map((change, index) => (
-      <li key={index}>{change}</li>
+      <Change key={index} lines={change.split('\n')} />
     ))}
   </ul>
+);
+
+const Change = ({ lines: [element, ...details] }: { lines: string[] }) => (
+  <li>
+    {element}
+    {details.map((detail, index) => (
+      <p key={index}>{detail}</p>
+    ))}
+  </li>
 );
 
 /** The config blocks before a block, and the older ones on request. */

@@ -1,14 +1,16 @@
 import { useContext } from 'preact/hooks';
-import { Channel, type Envelope, type EnvelopeSummary, useResponse } from './api';
+import { useLocation } from 'preact-iso';
+import { Channel, type Envelope, type EnvelopeSummary, FINAL, useResponse } from './api';
 import { commonName, count, signerNames, size } from './format';
-import { Checked, Copied, Download, Fact, Facts, Outcome, Pending, Time } from './parts';
+import { Checked, Copied, Download, Fact, Facts, Outcome, Pending, Time, Words } from './parts';
 import { PayloadViews } from './payload';
 import { ProofDownload } from './proof';
+import { Line } from './text';
 import { AgentTransaction, Transaction } from './transaction';
 import { apiUrl, viewUrl } from './urls';
 
 /** Number of transaction ID digits shown in a row. The search box accepts this prefix. */
-const SHORT_ID_DIGITS = 12;
+export const SHORT_ID_DIGITS = 12;
 
 export function EnvelopePage({ number, index }: { number: number; index: number }) {
   const path = `/blocks/${number}/envelopes/${index}`;
@@ -16,6 +18,11 @@ export function EnvelopePage({ number, index }: { number: number; index: number 
     // Without the config, the signature was not checked.
     isFinal: envelope => envelope.signature !== null,
   });
+  const { text } = useLocation().query;
+  const { value: match } = useResponse<{ offset: number | null }>(
+    text ? apiUrl(`${path}/match?${new URLSearchParams({ text })}`) : null,
+    FINAL,
+  );
   const hasProofs = useContext(Channel).overview?.source !== 'peer';
   const block = viewUrl(`/blocks/${number}`);
   return (
@@ -37,7 +44,8 @@ export function EnvelopePage({ number, index }: { number: number; index: number 
             {envelope.transaction && <Transaction transaction={envelope.transaction} />}
             {envelope.agent && <AgentTransaction message={envelope.agent} />}
             <PayloadViews
-              key={path}
+              key={`${path} ${match?.offset}`}
+              match={match?.offset ?? undefined}
               payload={envelope.payload}
               url={apiUrl(`${path}/payload`)}
               open={!envelope.transaction && !envelope.agent}
@@ -115,8 +123,8 @@ interface EnvelopeRowProps {
   index: number;
   /** Undefined while loading. */
   envelope: EnvelopeSummary | null | undefined;
-  /** For a search result: replaces the preview, and the row shows the block number. */
-  excerpt?: string;
+  /** For a search result: the text that was searched for, and the excerpt that replaces the preview. */
+  match?: { text: string; excerpt: string };
 }
 
 /** An orderer signs a config's envelope, but the signers of its update are responsible for it. */
@@ -125,21 +133,27 @@ function senders({ type, mspId, creator, updateSigners }: EnvelopeSummary): stri
   return updateSigners.length > 0 ? `signed by ${signerNames(updateSigners)}` : '';
 }
 
-export function EnvelopeRow({ block, index, envelope, excerpt }: EnvelopeRowProps) {
+export function EnvelopeRow({ block, index, envelope, match }: EnvelopeRowProps) {
+  const query = match ? `?${new URLSearchParams({ text: match.text })}` : '';
+  const call = envelope?.action ?? envelope?.function;
   return (
-    <a class="envelope-row" href={viewUrl(`/blocks/${block}/envelopes/${index}`)}>
-      <b>{excerpt === undefined ? index : `${count(block)} / ${index}`}</b>
+    <a class="envelope-row" href={viewUrl(`/blocks/${block}/envelopes/${index}${query}`)}>
+      <b>{match ? `${count(block)} / ${index}` : index}</b>
       {envelope ? (
         <>
           <span>
-            {(envelope.action ?? envelope.function) && <strong>{envelope.action ?? envelope.function} </strong>}
-            {envelope.type === 'config' && !excerpt && <span class="config">Channel config</span>}
-            <code>{excerpt ?? envelope.preview}</code>
+            {call && <Words class="function">{call} </Words>}
+            {envelope.type === 'config' && !match && <Words class="config">Channel config</Words>}
+            <Line text={match?.excerpt ?? envelope.preview} startsJson={!match && envelope.previewIsJson} />
           </span>
           {envelope.verdict.kind !== 'ordered' && <Outcome envelope={envelope} />}
           <small>
-            {envelope.txId && <code>{envelope.txId.slice(0, SHORT_ID_DIGITS)} · </code>}
-            {[envelope.chaincode ?? envelope.type, size(envelope.bytes), senders(envelope)].filter(Boolean).join(' · ')}
+            <Words>
+              {envelope.txId && <code>{envelope.txId.slice(0, SHORT_ID_DIGITS)} · </code>}
+              {[envelope.chaincode ?? envelope.type, size(envelope.bytes).replace(' ', '\u00a0'), senders(envelope)]
+                .filter(Boolean)
+                .join(' · ')}
+            </Words>
           </small>
         </>
       ) : (

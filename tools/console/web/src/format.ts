@@ -17,10 +17,11 @@ export const count = (value: number) => number.format(value);
 export const rate = (perSecond: number) => short.format(perSecond);
 
 /** `3 blocks`, `1 block` */
-export const counted = (value: number, noun: string) => `${count(value)} ${noun}${value === 1 ? '' : 's'}`;
+export const counted = (value: number, noun: string, format = count) =>
+  `${format(value)} ${noun}${format(value) === '1' ? '' : 's'}`;
 
 export function size(bytes: number): string {
-  const units = ['bytes', 'KB', 'MB', 'GB', 'TB'];
+  const units = [bytes === 1 ? 'byte' : 'bytes', 'KB', 'MB', 'GB', 'TB'];
   const unit = Math.min(units.length - 1, Math.floor(Math.log10(Math.max(bytes, 1)) / 3));
   return `${short.format(bytes / 1000 ** unit)} ${units[unit]}`;
 }

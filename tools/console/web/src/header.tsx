@@ -1,8 +1,8 @@
 import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { type Problem, request, useResponse } from './api';
-import { Alert } from './parts';
-import { apiUrl, CHANNEL_LIST, channelUrl, ICON, viewUrl } from './urls';
+import { type Found, request, useResponse } from './api';
+import { SHORT_ID_DIGITS } from './envelope';
+import { CHANNEL_LIST, channelUrl, foundUrl, ICON, lookupUrl, searchUrl, viewUrl } from './urls';
 
 const VIEWS = { '/': 'Messages', '/blocks': 'Blocks', '/search': 'Search', '/config': 'Config', '/cluster': 'Cluster' };
 
@@ -71,9 +71,18 @@ function ChannelSwitcher({ current }: { current: string | undefined }) {
   );
 }
 
+/** Returns the URL of the block or envelope that `typed` clearly names. The Search page explains all other results. */
+async function destination(typed: string): Promise<string | undefined> {
+  const found = await request<Found>(lookupUrl(typed)).catch(() => undefined);
+  if (!found) return undefined;
+  // Short text, such as "cafe" or an invoice number, can be the start of an ID by chance.
+  if (typed.length >= SHORT_ID_DIGITS) return foundUrl(found);
+  const isNumber = found.envelope === null && typed.replace(/[\s,#]/g, '') === String(found.block);
+  return isNumber ? `${foundUrl(found)}?${new URLSearchParams({ typed })}` : undefined;
+}
+
 function Find({ oldest }: { oldest: number }) {
   const { route } = useLocation();
-  const [problem, setProblem] = useState<Problem>();
   const input = useRef<HTMLInputElement>(null);
   useLayoutEffect(() => {
     const focus = (event: KeyboardEvent) => {
@@ -84,31 +93,13 @@ function Find({ oldest }: { oldest: number }) {
     addEventListener('keydown', focus);
     return () => removeEventListener('keydown', focus);
   }, []);
-  // Text such as "cafe" or an order number looks like an ID.
-  const isNotFound = problem?.status === 404;
   const find = async (event: SubmitEvent) => {
     event.preventDefault();
-    // Block numbers are displayed with commas, so pasted ones may contain them.
-    const typed = input.current?.value.trim() ?? '';
-    const text = typed.replace(/[\s,]/g, '');
-    if (!text) return;
-    const searchMessages = () => {
-      setProblem(undefined);
-      route(viewUrl(`/search?${new URLSearchParams({ text: typed, from: String(oldest) })}`));
-    };
-    if (isNotFound) return searchMessages();
-    try {
-      const { block, envelope } = await request<{ block: number; envelope: number | null }>(
-        apiUrl(`/find?${new URLSearchParams({ text })}`),
-      );
-      setProblem(undefined);
-      input.current?.blur();
-      route(viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`));
-    } catch (problem) {
-      // Status 400: the text is neither a number nor an ID.
-      if ((problem as Problem).status === 400) searchMessages();
-      else setProblem(problem as Problem);
-    }
+    const typed = input.current?.value.trim();
+    if (!typed) return;
+    const url = await destination(typed);
+    if (url) input.current?.blur();
+    route(url ?? searchUrl(typed, oldest));
   };
   return (
     <search>
@@ -119,13 +110,8 @@ function Find({ oldest }: { oldest: number }) {
           dir="auto"
           aria-label="Find a block or transaction"
           placeholder="Block number, hash, transaction ID or text"
-          onInput={() => setProblem(undefined)}
-          onBlur={() => setProblem(undefined)}
         />
       </form>
-      {problem && (
-        <Alert problem={problem}>{isNotFound && <p>Press Enter again to search the messages for this text.</p>}</Alert>
-      )}
     </search>
   );
 }

@@ -1,5 +1,5 @@
 import { useEffect, useMemo, useRef } from 'preact/hooks';
-import { type Live, type LiveState, type Overview, Problem, useResponse } from './api';
+import { type Live, type Liveness, type LiveState, type Overview, Problem, useResponse } from './api';
 import { apiUrl } from './urls';
 
 const OVERVIEW_SECONDS = 5;
@@ -15,17 +15,23 @@ export function useLive(): Live {
   useReloadOnIncrease(isSignedOut ? -1 : live?.resets);
   const index = live?.index ?? overview?.index;
   const height = newest ? newest.number + 1 : (overview?.height ?? 0);
-  const connected = live !== undefined && !failure && !live.problem;
+  const liveness = livenessOf(failure ? undefined : live, overview);
   const state = {
     overview: overview && index && { ...overview, index },
     newest,
     height,
-    connected,
+    liveness,
     problem: failure ?? (live?.problem ? new Problem(live.problem.error, live.problem.next) : problem),
-    revision: [height, index?.to, connected, overview?.stale].join(),
+    revision: [height, index?.to, liveness].join(),
   };
   // A link to the current URL starts a new history entry without rendering anything.
   return useMemo(() => state, [JSON.stringify(state), state.problem?.message, history.state]);
+}
+
+function livenessOf(live: LiveState | undefined, overview: Overview | undefined): Liveness {
+  if (!live || live.problem) return 'disconnected';
+  if (live.quorum === 'lost' || overview?.stale) return 'stalled';
+  return live.quorum === 'unknown' ? 'connected' : 'live';
 }
 
 /** After the chain was replaced, everything on the page is out of date. */

@@ -6,19 +6,21 @@ import { Blocks } from './blocks';
 import { ClusterPage } from './cluster';
 import { ConfigPage } from './config';
 import { EnvelopePage } from './envelope';
-import { count, counted } from './format';
+import { counted } from './format';
 import { Header } from './header';
 import { useLive } from './live';
 import { Messages } from './messages';
 import { Alert } from './parts';
 import { SearchPage } from './search';
 import { ICON, numberIn, viewUrl } from './urls';
-import { keepFocus } from './visit';
+import { keepFocus, restoreFocus } from './visit';
 import './text';
 import './style.css';
 
 /** The index is always some blocks behind the newest one. */
 const INDEX_LAG_USUAL = 100;
+
+const LIVENESS_CLASS = { live: 'good', connected: 'quiet', stalled: 'warn', disconnected: 'bad' };
 
 function App() {
   const live = useLive();
@@ -55,26 +57,26 @@ function Entry(path: { number: string; index?: string }) {
 }
 
 /** The source of the page's data. */
-function Status({ live: { overview, height, connected } }: { live: Live }) {
+function Status({ live: { overview, height, liveness } }: { live: Live }) {
   if (!overview) return null;
-  const { index, source, nodes, program, identity, stale } = overview;
+  const { index, source, nodes, program, identity } = overview;
   const indexed = index.to - index.from;
   const isBehind = index.height - index.to > INDEX_LAG_USUAL;
   return (
     <footer class="bar">
-      <span class={connected ? 'good' : 'bad'} role="status">
-        ● {connected ? 'live' : 'disconnected'}
+      <span class={LIVENESS_CLASS[liveness]} role="status">
+        ● {liveness}
       </span>
       <span>{counted(height, 'block')}</span>
-      {stale && <span class="warn">This node is not ordering, so newer blocks may exist.</span>}
+      {liveness === 'stalled' && <span class="warn">This node is not ordering, so newer blocks may exist.</span>}
       <span class="source">
         from {source} {nodes.join(', ')}
         {program && `, ${program}`}
       </span>
       <span class="source">as {identity}</span>
-      {connected && (isBehind || index.problem) && (
+      {liveness !== 'disconnected' && (isBehind || index.problem) && (
         <span title="Lookups by hash, transaction ID or filter cover only indexed blocks.">
-          <progress aria-label="Index" value={indexed} max={index.height} /> {count(indexed)} blocks indexed.{' '}
+          <progress aria-label="Index" value={indexed} max={index.height} /> {counted(indexed, 'block')} indexed.{' '}
           {index.problem}
         </span>
       )}
@@ -88,4 +90,5 @@ const NotFound = () => <Alert problem={new Problem('Page not found.', 'Choose a 
 document.querySelector('link[rel=icon]')?.setAttribute('href', ICON);
 
 keepFocus();
+restoreFocus();
 render(<App />, document.body);

@@ -68,6 +68,11 @@ export function Messages() {
           </li>
         ))}
       </ul>
+      {typeof page?.missing === 'number' && (
+        <p class="note warn">
+          No node has block {count(page.missing)}, so the list ends here. Pruned blocks need an archive or a backup.
+        </p>
+      )}
     </section>
   );
 }

@@ -6,12 +6,22 @@ import { counted, size, time } from './format';
 /** Certificates that expire within this many days are highlighted. */
 const EXPIRY_WARNING_DAYS = 30;
 
-export function Alert({ problem, children }: { problem: Problem; children?: ComponentChildren }) {
+/** Messages quote commands in backticks. */
+export const withCode = (text: string) =>
+  text.split(/`([^`]+)`/).map((part, index) => (index % 2 ? <code key={index}>{part}</code> : part));
+
+/** Shows the words that fit on one line. */
+export const Words = ({ class: kind = '', children }: { class?: string; children: ComponentChildren }) => (
+  <span class={`line ${kind}`}>
+    <span>{children}</span>
+  </span>
+);
+
+export function Alert({ problem }: { problem: Problem }) {
   return (
     <div class="alert" role="alert">
-      <strong>{problem.message}</strong>
-      {problem.next && <p>{problem.next}</p>}
-      {children}
+      <strong>{withCode(problem.message)}</strong>
+      {problem.next && <p>{withCode(problem.next)}</p>}
     </div>
   );
 }

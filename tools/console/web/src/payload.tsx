@@ -2,23 +2,44 @@ import { useMemo, useState } from 'preact/hooks';
 import { FINAL, type Payload, useResponse } from './api';
 import { count, size } from './format';
 import { Download, Pending } from './parts';
+import { DIRECTED, isJson, JsonPart } from './text';
 
 /** The raw and hex views show this many bytes at a time. */
 const PAGE_BYTES = 16 * 1024;
+/** A match at a lower offset is visible in the first view of its payload. */
+const MATCH_VISIBLE_BYTES = 256;
+/** How far a page may move its edge to keep a word or a number whole. */
+const WORD_BYTES_MAX = 40;
 const INDENT_LEVELS_MAX = 24;
 const JSON_TOKEN = /"[^"\\]*(?:\\.[^"\\]*)*"|\{\s*\}|\[\s*\]|[{}[\],:]|[^\s"{}[\],:]+/g;
 
 type View = 'JSON' | 'Raw' | 'Hex';
 
-const FIRST_VIEW = { json: 'JSON', text: 'Raw', hex: 'Hex', large: undefined } as const;
+function firstView(payload: Payload): View | undefined {
+  if (payload.kind !== 'json') return ({ text: 'Raw', hex: 'Hex', large: undefined } as const)[payload.kind];
+  // Browsers need quadratic time for a string that mixes directions, so a long one is shown page by page.
+  const isSlow = (token: string) => token.length > PAGE_BYTES && DIRECTED.test(token);
+  return payload.text.match(JSON_TOKEN)?.some(isSlow) ? 'Raw' : 'JSON';
+}
 
-/** The payload of an envelope. `url` serves its bytes. */
-export function PayloadViews({ payload, url, open }: { payload: Payload; url: string; open: boolean }) {
-  const [view, setView] = useState<View | undefined>(FIRST_VIEW[payload.kind]);
+interface PayloadProps {
+  payload: Payload;
+  /** Serves the payload's bytes. */
+  url: string;
+  open: boolean;
+  /** Offset of the match that the user has searched for. */
+  match: number | undefined;
+}
+
+export function PayloadViews({ payload, url, open, match }: PayloadProps) {
+  const isVisible = match === undefined || (match < MATCH_VISIBLE_BYTES && payload.kind !== 'large');
+  const [view, setView] = useState<View | undefined>(() =>
+    isVisible || payload.kind === 'hex' ? firstView(payload) : 'Raw',
+  );
   const json = useMemo(() => payload.kind === 'json' && <Listing>{indent(payload.text)}</Listing>, [payload]);
   const views: View[] = payload.kind === 'json' ? ['JSON', 'Raw', 'Hex'] : ['Raw', 'Hex'];
   return (
-    <details class="payload" open={open}>
+    <details class="payload" open={open || !isVisible}>
       <summary>Payload</summary>
       <div class="toolbar">
         {views.map(name => (
@@ -39,7 +60,7 @@ export function PayloadViews({ payload, url, open }: { payload: Payload; url: st
           </small>
         </>
       )}
-      {(view === 'Raw' || view === 'Hex') && <Bytes url={url} view={view} />}
+      {(view === 'Raw' || view === 'Hex') && <Bytes url={url} view={view} match={isVisible ? undefined : match} />}
     </details>
   );
 }
@@ -72,22 +93,24 @@ function indent(json: string): string {
 
 const readBytes = async (response: Response) => new Uint8Array(await response.arrayBuffer());
 
-function Bytes({ url, view }: { url: string; view: 'Raw' | 'Hex' }) {
+function Bytes({ url, view, match }: { url: string; view: 'Raw' | 'Hex'; match: number | undefined }) {
   const { value: bytes, problem } = useResponse(url, { ...FINAL, read: readBytes });
-  const [start, setStart] = useState(0);
+  const [start, setStart] = useState(match ?? 0);
+  const isJsonPart = useMemo(() => isJson(new TextDecoder().decode(bytes)), [bytes]);
   if (!bytes) return <Pending problem={problem} />;
   if (!bytes.length) return <p class="note">The payload is empty.</p>;
   const end = Math.min(start + PAGE_BYTES, bytes.length);
   return (
     <>
+      {start === match && <p class="note">The view starts at the match, at byte {count(match)}.</p>}
       <Listing hex={view === 'Hex'}>
         {view === 'Hex' ? (
           hexDump(bytes.subarray(start, end), start)
         ) : (
-          <Raw bytes={bytes.subarray(start && characterStart(bytes, start), characterStart(bytes, end))} />
+          <Raw bytes={bytes.subarray(pageEdge(bytes, start), pageEdge(bytes, end))} isJsonPart={isJsonPart} />
         )}
       </Listing>
-      {bytes.length > PAGE_BYTES && (
+      {(start > 0 || end < bytes.length) && (
         <div class="toolbar">
           <button type="button" aria-disabled={start === 0} onClick={() => setStart(Math.max(0, start - PAGE_BYTES))}>
             Previous
@@ -108,18 +131,23 @@ function Bytes({ url, view }: { url: string; view: 'Raw' | 'Hex' }) {
   );
 }
 
-/** Moves an offset forward over UTF-8 continuation bytes, so that pages do not split a character. */
-function characterStart(bytes: Uint8Array, offset: number): number {
-  const isContinuation = (at: number) => ((bytes[at] ?? 0) & 0xc0) === 0x80;
-  return [0, 1, 2, 3].map(step => offset + step).find(at => !isContinuation(at)) ?? offset;
+/** Moves an offset back to the start of a word, or else of a character, so that pages split neither. */
+function pageEdge(bytes: Uint8Array, offset: number): number {
+  const candidates = Array.from({ length: WORD_BYTES_MAX }, (_, back) => offset - back);
+  const startsWord = (at: number) =>
+    at % bytes.length === 0 || /[\t\n "]/.test(String.fromCharCode(bytes[at - 1] ?? 0));
+  const startsCharacter = (at: number) => ((bytes[at] ?? 0) & 0xc0) !== 0x80;
+  return candidates.find(startsWord) ?? candidates.find(startsCharacter) ?? offset;
 }
 
 const hex = (value: number, digits = 2) => value.toString(16).padStart(digits, '0');
 
 /** UTF-8 as text. Other data as ASCII, with the remaining bytes escaped. */
-function Raw({ bytes }: { bytes: Uint8Array }) {
+function Raw({ bytes, isJsonPart }: { bytes: Uint8Array; isJsonPart: boolean }) {
   try {
-    return <>{new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes)}</>;
+    const text = new TextDecoder('utf-8', { fatal: true, ignoreBOM: true }).decode(bytes);
+    if (isJsonPart) return <JsonPart text={text} />;
+    return <>{text}</>;
   } catch {
     const runs = String.fromCharCode(...bytes).split(/([^ -~\n]+)/);
     const escaped = (run: string) => Array.from(run, byte => `\\x${hex(byte.charCodeAt(0))}`).join('');

@@ -8,6 +8,8 @@ const RELEASE_MS = 60_000;
 interface Saved {
   command: string;
   disclosesBlock: boolean;
+  /** Whether a forger needs the keys of several orderers. */
+  isBft: boolean;
 }
 
 /** Fetches the file itself, because a link could show neither an error nor what the proof discloses. */
@@ -33,6 +35,7 @@ export function ProofDownload({ url }: { url: string }) {
             The orderers do not sign statements, so this proof discloses all transactions of the block.
           </p>
         )}
+        {value?.isBft === false && <p>One orderer's key is enough to make such a proof.</p>}
         <small>Anyone can verify a proof. It contains this envelope and the channel's configs.</small>
         {value && <Copied name="command" text={value.command} />}
       </div>
@@ -50,8 +53,7 @@ async function save(response: Response): Promise<Saved | undefined> {
   link.href = URL.createObjectURL(await response.blob());
   link.click();
   setTimeout(() => URL.revokeObjectURL(link.href), RELEASE_MS);
-  return {
-    command: `ordain verify ${link.download} --genesis ${response.headers.get('ordain-genesis-hash')}`,
-    disclosesBlock,
-  };
+  const isBft = response.headers.get('ordain-bft') === 'true';
+  const command = `ordain verify ${link.download} --genesis ${response.headers.get('ordain-genesis-hash')}`;
+  return { command: isBft ? `${command} --require-bft` : command, disclosesBlock, isBft };
 }

@@ -1,10 +1,10 @@
 import { useContext, useEffect, useReducer } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
-import { Channel, FINAL, type SearchResults, useResponse } from './api';
+import { Channel, FINAL, type Found, type SearchResults, useResponse } from './api';
 import { EnvelopeRow } from './envelope';
 import { count, counted } from './format';
-import { Pending } from './parts';
-import { apiUrl, numberIn, viewUrl } from './urls';
+import { Pending, withCode } from './parts';
+import { apiUrl, foundUrl, lookupUrl, numberIn, viewUrl } from './urls';
 import { useKept } from './visit';
 
 /** The search pauses after this many new results. */
@@ -45,6 +45,7 @@ export function SearchPage() {
         </label>
         <button type="submit">Search</button>
       </form>
+      {query.text && <Lookup text={query.text} />}
       {query.text && (
         <Results
           key={`${url} ${submissions}`}
@@ -55,6 +56,24 @@ export function SearchPage() {
       )}
     </section>
   );
+}
+
+/** The block or transaction that has `text` as its number or ID. It may appear with a later block. */
+function Lookup({ text }: { text: string }) {
+  const { value: found, problem } = useResponse<Found>(lookupUrl(text), { ...FINAL, keep: true });
+  const isOffline = useContext(Channel).problem !== undefined;
+  if (found) {
+    const envelope = found.envelope === null ? '' : `envelope ${found.envelope} of `;
+    return (
+      <p class="note">
+        This text is also the number, or the start of the ID, of{' '}
+        <a href={foundUrl(found)}>{`${envelope}block ${count(found.block)}`}</a>.
+      </p>
+    );
+  }
+  // Status 400: the text is neither a number nor an ID.
+  if (!problem || problem.status === 400 || isOffline) return null;
+  return <p class="note quiet">As a number or ID: {withCode([problem.message, problem.next].join('; '))}</p>;
 }
 
 /** Searches up to block `to`, which may not exist yet. Without it, the search continues with each new block. */
@@ -78,13 +97,15 @@ function Results({ text, from, to }: { text: string; from: number; to: number | 
   const resume = () => setLimit(hits.length + RESULTS_PER_RUN);
   const total = Math.max(0, (next ? newest : results.to) + 1 - from);
   const searched = next ? next.from - from : total;
+  if (problem?.status === 400) return <Pending problem={problem} />;
+  const activity = problem ? 'Retrying' : 'Searching';
   return (
     <>
       <div class="toolbar">
         <progress aria-label="Search progress" value={searched} max={total} />
         <span role="status">
-          {next === null ? 'Finished' : isRunning && !problem ? 'Searching' : 'Stopped'}:{' '}
-          {counted(hits.length, 'result')} in {count(searched)} of {counted(total, 'block')}.
+          {next === null ? 'Finished' : isRunning ? activity : 'Stopped'}: {counted(hits.length, 'result')} in{' '}
+          {count(searched)} of {counted(total, 'block')}.
           {missing > 0 && <span class="warn"> Skipped {counted(missing, 'unavailable block')}.</span>}
         </span>
         {next && (
@@ -98,7 +119,7 @@ function Results({ text, from, to }: { text: string; from: number; to: number | 
         <ul class="rows results plain" aria-label="Results">
           {hits.map(hit => (
             <li key={`${hit.block} ${hit.index}`}>
-              <EnvelopeRow block={hit.block} index={hit.index} envelope={hit} excerpt={hit.excerpt} />
+              <EnvelopeRow block={hit.block} index={hit.index} envelope={hit} match={{ text, excerpt: hit.excerpt }} />
             </li>
           ))}
         </ul>

@@ -82,34 +82,105 @@ function label(chars: string): string {
   return chars.startsWith('\x1b[') ? `\\e${chars.slice(1)}` : `U+${codePoint}`;
 }
 
-/** Replaces each deceptive character with its highlighted code point. */
-function marked(text: string): ComponentChild[] {
-  return text.split(/(?<=\n)/).flatMap(line => {
-    let end = 0;
-    const parts = deceptive(line).flatMap(({ 0: chars, index }) => {
-      const before = line.slice(end, index);
-      end = index + chars.length;
-      return [before, h('mark', { dir: 'ltr' }, label(chars))];
-    });
-    return [...parts, line.slice(end)];
-  });
+/** Whether the text is a JSON object or array. */
+export function isJson(text: string): boolean {
+  try {
+    return /^\s*[[{]/.test(text) && Boolean(JSON.parse(text));
+  } catch {
+    return false;
+  }
 }
 
-const needsIsolation = (text: string) => RTL_LETTER.test(text) || text.search(INVISIBLE) >= 0;
+// Browsers need quadratic time for the elements of one block, so these three limits keep their number small.
 
-/** A list of isolated items reads from the left. */
-const prose = (text: string) => (
-  <bdi class="prose" dir={/^\P{L}*\u2068/u.test(text) ? 'ltr' : 'auto'}>
-    {marked(text)}
-  </bdi>
-);
+/** Further codes of a text are shown without a highlight. */
+const MARKS_MAX = 200;
+/** The lines of JSON that share a block. */
+const LINES = /(?:[^\n]+\n*|\n+){1,200}/g;
+/** Longer JSON inside a JSON string is shown like any other string. */
+const NESTED_CHARS_MAX = 4096;
 
-/** Gives text its own direction. JSON reads from the left, and each of its strings has its own direction. */
+/** The quotes of JSON, and those of JSON inside a JSON string. */
+const QUOTE = /("(?<=(?<!\\)(?:\\\\)*"))/;
+const INNER_QUOTE = /(\\"(?<=(?<!\\)(?:\\{4})*\\"))/;
+
+/** Characters that could reorder the text around them. */
+export const DIRECTED = new RegExp(`${RTL_LETTER.source}|[\\p{sc=Arabic}\\u200f]`, 'u');
+
+/** Converts one text to elements. */
+class Layout {
+  private marksLeft = MARKS_MAX;
+
+  /** `show` converts the parts that need no mark. */
+  constructor(private readonly show: (part: string) => ComponentChild[] = part => [part]) {}
+
+  /** Replaces each deceptive character with its code point. */
+  private marked(text: string): ComponentChild[] {
+    const parts: ComponentChild[] = [];
+    let plain = '';
+    for (const line of text.split(/(?<=\n)/)) {
+      let end = 0;
+      for (const { 0: chars, index } of deceptive(line)) {
+        plain += line.slice(end, index);
+        end = index + chars.length;
+        if (this.marksLeft === 0) {
+          plain += label(chars);
+          continue;
+        }
+        this.marksLeft -= 1;
+        parts.push(...this.show(plain), h('mark', { dir: 'ltr' }, label(chars)));
+        plain = '';
+      }
+      plain += line.slice(end);
+    }
+    return [...parts, ...this.show(plain)];
+  }
+
+  /** The browser chooses the direction. A list of isolated items reads from the left. */
+  prose = (text: string) => (
+    <bdi class="prose" dir={/^\P{L}*\u2068/u.test(text) ? 'ltr' : 'auto'}>
+      {this.marked(text)}
+    </bdi>
+  );
+
+  /** JSON reads from the left, and each of its strings has its own direction. The text may be any part of the JSON. */
+  json = (text: string) =>
+    Array.from(text.matchAll(LINES), ([lines]) =>
+      h('bdi', { class: 'json', dir: 'ltr' }, joined(lines.split(QUOTE).flatMap(this.betweenQuotes))),
+    );
+
+  private betweenQuotes = (piece: string): ComponentChild[] => {
+    const isNested =
+      piece.length <= NESTED_CHARS_MAX && DIRECTED.test(piece) && isJson(piece.replace(/\\(["\\])/g, '$1'));
+    const pieces = isNested ? piece.split(INNER_QUOTE) : [piece];
+    return pieces.flatMap(piece => (DIRECTED.test(piece) ? this.prose(piece) : this.marked(piece)));
+  };
+}
+
+/** Joins adjacent strings, because each would become a node. */
+function joined(parts: ComponentChild[]): ComponentChild[] {
+  const result: ComponentChild[] = [];
+  for (const part of parts) {
+    result.push(typeof part === 'string' && typeof result.at(-1) === 'string' ? result.pop() + part : part);
+  }
+  return result;
+}
+
+/** Shows valid JSON, or a part of it that does not parse alone. */
+export const JsonPart = ({ text }: { text: string }) => <>{new Layout().json(text)}</>;
+
+/** The positions after a separator that is not part of a number. Data often has no spaces at which a line could end. */
+const SEPARATED = /(?<=[,:;=|&/])(?!(?<=\d.)\d)|(?<=[\d,.]{20},)/;
+
+/** Shows the words of `text` that fit on one line. `startsJson` states that the text is the start of valid JSON. */
+export function Line({ text, startsJson }: { text: string; startsJson?: boolean }) {
+  const layout = new Layout(part => part.split(SEPARATED).flatMap((word, at) => (at ? [h('wbr', {}), word] : word)));
+  return <code class="line">{startsJson || isJson(text) ? layout.json(text) : layout.prose(text)}</code>;
+}
+
 function isolated(child: ComponentChildren): ComponentChildren {
-  if (typeof child !== 'string' || !needsIsolation(child)) return child;
-  if (!/^\s*[[{][\s[{\d.,]*"|\w\\?":/.test(child)) return prose(child);
-  const pieces = child.split(/((?<!\\)"|(?<=\\)"(?=\s*[:,\]}])|(?<=[:,[{]\s?\\)")/);
-  return <bdi dir="ltr">{pieces.map(piece => (needsIsolation(piece) ? prose(piece) : piece))}</bdi>;
+  if (typeof child !== 'string' || !(RTL_LETTER.test(child) || child.search(INVISIBLE) >= 0)) return child;
+  return isJson(child) ? new Layout().json(child) : new Layout().prose(child);
 }
 
 const next = options.vnode;

@@ -1,4 +1,5 @@
 // The console may be served below any path prefix, so all URLs derive from the URL of this script.
+import type { Found } from './api';
 
 const SCRIPT = import.meta.url;
 
@@ -15,6 +16,15 @@ export const channelUrl = (name: string) => `${ROOT}/channels/${encodeURICompone
 
 /** URL of a view of the current channel, such as `/config`. */
 export const viewUrl = (path: string) => `${ROOT}${CHANNEL ? `/channels/${CHANNEL}` : ''}${path}`;
+
+export const searchUrl = (text: string, from: number) =>
+  viewUrl(`/search?${new URLSearchParams({ text, from: String(from) })}`);
+
+export const foundUrl = ({ block, envelope }: Found) =>
+  viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`);
+
+/** URL that looks up a block number or an ID. Block numbers are displayed with commas, so pasted ones may contain them. */
+export const lookupUrl = (text: string) => apiUrl(`/find?${new URLSearchParams({ text: text.replace(/[\s,]/g, '') })}`);
 
 /** URL of an API route for the current channel, such as `/blocks?count=5`. */
 export function apiUrl(path: string): string {

@@ -44,3 +44,25 @@ export function keepFocus() {
     nearest.focus({ preventScroll: true });
   }).observe(document.body, { childList: true, subtree: true });
 }
+
+/** On a return to a list, focuses the row that was opened, as soon as that row exists. */
+export function restoreFocus() {
+  let wanted: unknown;
+  const restore = () => {
+    const row = wanted && document.querySelector<HTMLElement>(`.rows a[href="${CSS.escape(String(wanted))}"]`);
+    if (!(row instanceof HTMLElement)) return;
+    wanted = undefined;
+    row.focus({ preventScroll: true });
+  };
+  const remember = ({ target }: Event) => {
+    visit().row = (target as Element).closest('.rows a')?.getAttribute('href');
+  };
+  // The router starts the next history entry when the click has bubbled.
+  addEventListener('click', remember, { capture: true });
+  for (const type of ['popstate', 'keydown', 'pointerdown']) {
+    addEventListener(type, () => {
+      wanted = type === 'popstate' && visit().row;
+    });
+  }
+  new MutationObserver(restore).observe(document.body, { childList: true, subtree: true });
+}

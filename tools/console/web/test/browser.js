@@ -3,11 +3,20 @@ import { accessSync, mkdirSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import axe from 'axe-core';
 import { chromium } from 'playwright-core';
+// Later releases send `emulation.setMediaFeaturesOverride`, which Firefox ESR 153 does not have.
+import { firefox } from 'playwright-for-firefox-esr';
 
-const PICTURES = process.env.PICTURES ?? new URL('../../../../target/console', import.meta.url).pathname;
+/** The browser's command: `chromium` or `firefox-esr`. */
+export const BROWSER = process.env.CONSOLE_BROWSER ?? 'chromium';
+
+const RESULTS = process.env.PICTURES ?? new URL('../../../../target/console', import.meta.url).pathname;
+const PICTURES = join(RESULTS, BROWSER);
 
 /** Keeps Chromium from contacting its vendor's services, which a closed network cannot reach. */
 const ARGS = ['--disable-quic', '--disable-background-networking', '--disable-component-update', '--disable-sync'];
+
+/** The hash of an empty style that Playwright inserts for a screenshot in Firefox, and that the page's policy blocks. */
+const SCREENSHOT_STYLE = 'sha256-YjaKGiklmzC6wjXA513HAMmzus8VE61XCOT+SmwNZWA=';
 
 /** @param {string} program */
 function onPath(program) {
@@ -23,9 +32,13 @@ function onPath(program) {
   return found ?? assert.fail(`${program} is not on PATH`);
 }
 
+/** @returns {Promise<import('playwright-core').Browser>} */
 export async function startBrowser() {
   mkdirSync(PICTURES, { recursive: true });
-  return chromium.launch({ executablePath: onPath('chromium'), args: ARGS });
+  const executablePath = onPath(BROWSER);
+  if (BROWSER === 'chromium') return chromium.launch({ executablePath, args: ARGS });
+  // This channel drives an unpatched Firefox through WebDriver BiDi.
+  return /** @type {any} */ (firefox.launch({ executablePath, channel: 'moz-firefox' }));
 }
 
 /**
@@ -43,12 +56,14 @@ export async function openWindow(browser, options) {
   page.on('console', message => {
     // The page itself displays API errors.
     const isRefusal = /\/api\/|token=old/.test(message.location().url);
-    if (message.type() === 'error' && !isRefusal) errors.push(`${message.text()} (${message.location().url})`);
+    const isScreenshot = message.text().includes(SCREENSHOT_STYLE);
+    if (message.type() === 'error' && !isRefusal && !isScreenshot)
+      errors.push(`${message.text()} (${message.location().url})`);
   });
   return {
     page,
-    /** @param {string} name */
-    picture: name => page.screenshot({ path: join(PICTURES, `${name}.png`) }),
+    /** Hiding the caret needs an inline style, which the page's policy forbids. @param {string} name */
+    picture: name => page.screenshot({ path: join(PICTURES, `${name}.png`), caret: 'initial' }),
     async assertAccessible() {
       await page.evaluate(axe.source);
       const { violations } = await page.evaluate(() => /** @type {any} */ (globalThis).axe.run());

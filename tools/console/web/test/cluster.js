@@ -116,7 +116,7 @@ test('the page shows the leader and every new block across a leader failure', ()
 test('a BFT channel shows its quorum and any script, and recovers after an outage', () =>
   withNetwork(['--consensus', 'bft', '--count', '0'], async ({ page, picture, processes, link, ordain }) => {
     await page.goto('/?token=old');
-    await page.getByRole('alert').getByText('open the link that `ordain console` printed').waitFor();
+    await page.getByRole('alert').getByText('open the link that ordain console printed').waitFor();
     await page.goto(link);
     const date = 'تاريخ 8\u200f/1\u200f/2027';
     await ordain(BROADCAST, `\x1b[31mERROR\x1b[0m disk full\n${JSON.stringify({ date })}\n`);
@@ -137,9 +137,17 @@ test('a BFT channel shows its quorum and any script, and recovers after an outag
     await passed.nth(3).waitFor();
     await picture('bft-cluster');
     const signal = (/** @type {string} */ name) => processes.forEach(id => void process.kill(id, name));
+    const status = page.getByRole('contentinfo').getByRole('status');
+    await status.getByText('live').waitFor();
+    const leader = String(await page.getByRole('row', { name: /\bleader\b/ }).textContent());
+    const followers = [...processes].filter(([address]) => !leader.includes(address));
     page.setDefaultTimeout(60_000);
-    signal('SIGSTOP');
     try {
+      for (const [, id] of followers.slice(0, 2)) process.kill(id, 'SIGSTOP');
+      await status.getByText('stalled').waitFor();
+      await page.getByRole('main').getByText('not ordering', { exact: true }).waitFor();
+      await picture('bft-no-quorum');
+      signal('SIGSTOP');
       await page
         .getByRole('alert')
         .getByText(/any node: \S+: no response within/)
@@ -154,4 +162,52 @@ test('a BFT channel shows its quorum and any script, and recovers after an outag
     await passed.nth(3).waitFor();
     assert.equal(await unreachable.count(), 0);
     await page.getByRole('alert').waitFor({ state: 'detached' });
+    await status.getByText('live').waitFor();
+  }));
+
+test('a plan is explained before a migration, and its changes are shown in full', () =>
+  withNetwork(['--nodes', '4', '--key', 'p256', '--count', '0'], async ({ page, picture, link, folder, ordain }) => {
+    const plan = join(folder, 'bft.plan');
+    await ordain(['config', 'migrate-to-bft', '--output', plan]);
+    await page.goto(link);
+    await page.getByRole('link', { name: 'Config' }).click();
+    await page.getByLabel('Choose a config update file').setInputFiles(plan);
+    await page.getByText(/^Step 2 of \d: \/Channel\/Orderer\/Orderers added/).waitFor();
+    await page.getByText(/^ordain config (sign|submit) bft.plan/).scrollIntoViewIfNeeded();
+    await picture('cluster-plan');
+    await ordain(['config', 'migrate-to-bft', '--yes']);
+    const change = page.locator('.history .changes li', { hasText: /^\/Channel\/Orderer\/Orderers added/ });
+    for (const address of await page.getByRole('table', { name: 'Consenters' }).locator('b').allTextContents()) {
+      await change.getByText(address).first().waitFor();
+    }
+    await page.setViewportSize({ width: 320, height: 640 });
+    await change.scrollIntoViewIfNeeded();
+    await picture('cluster-history-320');
+    assert.equal(await page.evaluate(() => document.documentElement.scrollWidth - innerWidth), 0);
+  }));
+
+test('a running console reaches its nodes after their CAs are replaced', () =>
+  withNetwork(['--nodes', '3', '--count', '0'], async ({ page, picture, processes, link, ordain }) => {
+    await page.goto(link);
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    await page.getByText('No problems found.').waitFor();
+    await ordain(['config', 'replace-ca', 'OrdererMSP', '--yes']);
+    await page.reload();
+    await page.getByRole('row', { name: /\bleader\b/ }).waitFor();
+    await page.getByText('No problems found.').waitFor();
+    assert.equal(await page.getByRole('row', { name: /free of/ }).count(), processes.size);
+    await picture('cluster-new-ca');
+  }));
+
+test('the search leads to the match in a large payload', () =>
+  withNetwork(['--count', '0'], async ({ page, picture, link, ordain }) => {
+    await ordain(BROADCAST, `${JSON.stringify([true, 'דנה', 'משה', `${'1500 '.repeat(120_000)}Invoice 4711`])}\n`);
+    await page.goto(link);
+    await page.getByText(/^\[true,.* 1500 …$/).waitFor();
+    await picture('cluster-messages');
+    await page.getByRole('searchbox').fill('4711');
+    await page.keyboard.press('Enter');
+    await page.getByRole('list', { name: 'Results' }).getByText('Invoice 4711').click();
+    assert.equal(await page.locator('pre').textContent(), '4711"]');
+    await picture('cluster-match');
   }));

@@ -99,6 +99,7 @@ export function item(number, index, peer) {
     function: isFabric ? call.function : null,
     action: number === BLOCKS.agent ? 'asset transfer' : null,
     preview: isFabric ? call.arguments.join(', ') : number === BLOCKS.agent ? 'amount 250, asset eur' : SIGNED,
+    previewIsJson: !isFabric && number !== BLOCKS.agent,
     verdict: !peer
       ? { kind: 'ordered' }
       : index === 1
@@ -260,13 +261,16 @@ export const changes = [
     block: 4705,
     time: time(4705),
     signers: [administrator('OrdererMSP')],
-    changes: ['/Channel/Orderer/BatchTimeout changed: timeout 2s -> 250ms'],
+    changes: ['/Channel/Orderer/BatchTimeout changed:\ntimeout 2s -> 250ms'],
   },
   {
     block: 4200,
     time: time(4200),
     signers: ['GrowerMSP', 'ShipperMSP'].map(administrator),
-    changes: ['/Channel/Application/RetailMSP added', '/Channel/Application/RetailMSP/MSP added: MSP id RetailMSP'],
+    changes: [
+      '/Channel/Application/RetailMSP added',
+      `/Channel/Application/RetailMSP/MSP added:\nMSP id RetailMSP\nroot CA ${sha256('CA')}`,
+    ],
   },
   {
     block: 3,

@@ -165,10 +165,10 @@ for (const [path, scroller, offset] of /** @type {const} */ ([
       if (scroller === 'html') await page.getByText(/^Finished/).waitFor();
       await page.locator(scroller).evaluate((list, offset) => list.scrollTo(0, offset), offset);
       const link = await page.waitForFunction(() => {
-        const link = document.elementFromPoint(900, 400)?.closest('a');
+        const link = document.elementFromPoint(900, 410)?.closest('a');
         return link?.querySelector('code') && link.getAttribute('href');
       });
-      await page.mouse.click(900, 400);
+      await page.mouse.click(900, 410);
       const href = await link.jsonValue();
       await page.waitForURL(String(href));
       const footer = String(
@@ -181,7 +181,7 @@ for (const [path, scroller, offset] of /** @type {const} */ ([
       await page.getByRole('contentinfo').getByText(footer).waitFor({ state: 'detached' });
       await page.goBack();
       await page.waitForFunction(href => {
-        const link = document.elementFromPoint(900, 400)?.closest('a');
+        const link = document.elementFromPoint(900, 410)?.closest('a');
         return link?.querySelector('code') && link.getAttribute('href') === href;
       }, href);
     }));
@@ -234,3 +234,32 @@ for (const window of [PHONE, { viewport: { width: 1280, height: 400 } }]) {
       }
     }));
 }
+
+for (const path of ['/', '/blocks', '/blocks?type=transaction', '/blocks/4711', '/search?text=pears&from=0']) {
+  test(`going back returns the focus to the opened row: ${path}`, () =>
+    withPage({}, async ({ page }) => {
+      await page.goto(path);
+      const row = page.locator('.rows a:has(code)').nth(3);
+      const href = String(await row.getAttribute('href'));
+      await row.press('Enter');
+      await page.getByRole('heading', { name: /^(Block|Envelope) \d/ }).waitFor();
+      await page.getByText(/^Download (block|envelope)$/).waitFor();
+      await page.goBack();
+      await page.locator(`a:focus[href="${href}"]`).waitFor();
+    }));
+}
+
+test('only a channel with a quorum is shown as live', () =>
+  withPage({}, async ({ page, picture }, mock) => {
+    const footer = page.getByRole('contentinfo');
+    await page.getByRole('link', { name: 'Cluster' }).click();
+    mock.nodes.quorum = 'lost';
+    await footer.getByText('stalled').waitFor();
+    await footer.getByText('This node is not ordering').waitFor();
+    await page.getByRole('main').getByText('not ordering').waitFor();
+    await picture('stalled');
+    mock.nodes.quorum = 'unknown';
+    await footer.getByText('● connected').waitFor();
+    mock.nodes.quorum = 'present';
+    await footer.getByText('live').waitFor();
+  }));

@@ -15,7 +15,8 @@ const OUTAGE = { error: 'cannot fetch blocks from any node', next: 'check that a
 export async function startMock({ height = 4712, peer = false, port = 0, indexed = 3000, prefix = '' } = {}) {
   /** @type {import('../src/api').BlockSummary | null} */
   let newest = null;
-  const nodes = { isDown: false };
+  /** @type {{ isDown: boolean, quorum: import('../src/api').LiveState['quorum'] }} */
+  const nodes = { isDown: false, quorum: 'present' };
   const index = () => ({ from: height - indexed, to: height, height, problem: null });
 
   /** @type {import('../src/api').Overview} */
@@ -44,6 +45,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
   const messages = newest => ({
     items: Array.from({ length: 50 }, (_, age) => ({ ...data.item(newest - age, 0, peer), block: newest - age })),
     next: { block: newest - 50, envelope: 0 },
+    missing: null,
     previous: newest + 1 < height ? { block: Math.min(newest + 50, height - 1) } : null,
   });
 
@@ -52,7 +54,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     if (Number(text) < height) return { block: Number(text), envelope: null };
     for (let block = height - 1; block >= height - 50; block--) {
       if (data.summary(block).hash === text) return { block, envelope: null };
-      if (data.sha256(`transaction ${block} 0`) === text) return { block, envelope: 0 };
+      if (data.sha256(`transaction ${block} 0`).startsWith(text)) return { block, envelope: 0 };
     }
     return undefined;
   };
@@ -70,11 +72,12 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
   };
 
   /** @param {string[]} path @param {URLSearchParams} query */
-  const answer = ([view, number, part, item], query) => {
+  const answer = ([view, number, part, item, detail], query) => {
     const block = Number(number);
     if (view === 'overview')
       return { ...overview, channel: query.get('channel') ?? overview.channel, height, index: index() };
-    if (view === 'live') return { newest, index: index(), resets: 0, problem: nodes.isDown ? OUTAGE : null };
+    if (view === 'live')
+      return { newest, index: index(), resets: 0, quorum: nodes.quorum, problem: nodes.isDown ? OUTAGE : null };
     if (view === 'channels') return { channels: ['coldchain', 'invoices.eu'] };
     if (view === 'messages') return messages(Number(query.get('block') ?? height - 1));
     if (view === 'search') return search(query);
@@ -86,6 +89,7 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     if (view !== 'blocks') return undefined;
     if (!number) return blocks(query);
     if (!(block < height)) return undefined;
+    if (detail === 'match') return { offset: 0 };
     if (item) return data.envelope(block, Number(item), peer);
     if (part) return { items: data.items(block, Number(query.get('from')), peer), more: true };
     return data.block(block, peer);
@@ -100,6 +104,8 @@ export async function startMock({ height = 4712, peer = false, port = 0, indexed
     } else if (/\/(bytes|payload)$/.test(pathname)) {
       response.setHeader('Content-Disposition', 'attachment');
       response.end(data.payload(Number(pathname.split('/')[3])));
+    } else if (pathname === '/api/find' && !/^[\da-f]+$/.test(searchParams.get('text') ?? '')) {
+      response.writeHead(400).end(JSON.stringify({ error: 'neither a block number nor an id' }));
     } else if (pathname.startsWith('/api/')) {
       const found = answer(pathname.split('/').slice(2), searchParams);
       response.writeHead(found ? 200 : 404, { 'Content-Type': 'application/json' });

@@ -21,6 +21,7 @@ async function hold(page, pattern) {
 const LOOKS = {
   light: { colorScheme: /** @type {const} */ ('light') },
   dark: { colorScheme: /** @type {const} */ ('dark') },
+  zoomed: { viewport: { width: 320, height: 256 } },
   phone: { viewport: { width: 360, height: 800 }, hasTouch: true },
 };
 
@@ -34,6 +35,9 @@ for (const [look, window] of Object.entries(LOOKS)) {
         await assertAccessible();
         const overflow = await page.evaluate(() => document.body.scrollWidth - innerWidth);
         assert.equal(overflow, 0, `${name} is wider than the window`);
+        for (const list of await page.locator('.rows').all()) {
+          assert.ok((await list.evaluate(list => list.clientHeight)) >= 52, `${name} has no space for a row`);
+        }
       };
       await page.getByRole('link', { name: 'Messages', exact: true }).click();
       await arrive('messages', 'Block 4,711');
@@ -122,11 +126,10 @@ test('lookup works by number, hash and ID, and explains a miss', () =>
       await page.keyboard.press('Enter');
       await page.getByRole('heading', { level: 1, name: heading }).waitFor();
     }
-    await page.getByRole('searchbox').fill('nothing');
+    await page.getByRole('searchbox').fill('decade');
     await page.keyboard.press('Enter');
-    await page.getByRole('alert').getByText('The newest 3,000 blocks are indexed.').waitFor();
-    await page.keyboard.press('Enter');
-    await page.waitForURL(/search\?text=nothing/);
+    await page.getByText('The newest 3,000 blocks are indexed.').waitFor();
+    await page.getByText('ripe decade').waitFor();
   }));
 
 test('filters have their own URL and can be typed while blocks arrive', () =>
@@ -181,8 +184,14 @@ test('a proof reports its failure, and asks before it discloses the block', () =
     assert.equal((await download).suggestedFilename(), 'coldchain-4710-0.proof');
     assert.equal(downloads, 1);
     await page.getByText('discloses all transactions of the block').waitFor();
+    await page.getByText("One orderer's key is enough to make such a proof.").waitFor();
     await assertAccessible();
     await picture('proof');
+    const bft = { ...headers, 'ordain-discloses-block': 'false', 'ordain-bft': 'true' };
+    await page.route('**/proof', route => route.fulfill({ headers: bft, body: 'proof' }));
+    await button.click();
+    await page.getByText(/^ordain verify .* --require-bft$/).waitFor();
+    assert.equal(await page.getByText("One orderer's key").count(), 0);
   }));
 
 test('fast key presses and focus survive row loading', () =>
@@ -262,6 +271,7 @@ test('a stopped console is reported, and the page reconnects after a restart', (
     mock.close();
     await status.getByText('disconnected').waitFor();
     await page.getByRole('alert').getByText('The console is not responding.').waitFor();
+    await page.getByRole('alert').getByText('Restart ordain console and open').waitFor();
     const next = await startMock({ port: Number(new URL(mock.url).port) });
     try {
       await status.getByText('live').waitFor();
@@ -437,4 +447,30 @@ test('the icon URL stays the same after a navigation', () =>
     await page.waitForURL('**/ledger/blocks/4710');
     const icon = await page.locator('link[rel=icon]').getAttribute('href');
     assert.equal(new URL(icon ?? '', page.url()).href, `${mock.url}icon.svg`);
+  }));
+
+test('each detail of a config change has its own line', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/blocks/4200');
+    const change = page.getByRole('list', { name: 'Changes' }).getByRole('listitem').last();
+    assert.deepEqual((await change.innerText()).split(/\n+/), data.changes[1]?.changes[1]?.split('\n'));
+  }));
+
+test('an arrow key with Shift does not open another block', () =>
+  withPage({}, async ({ page }) => {
+    await page.goto('/blocks/4700');
+    await page.getByRole('link', { name: '4,701' }).waitFor();
+    await page.keyboard.press('Shift+ArrowRight');
+    await page.keyboard.press('ArrowLeft');
+    await page.getByRole('heading', { name: 'Block 4,699' }).waitFor();
+  }));
+
+test('the oldest page of a pruned ledger explains its end', () =>
+  withPage({}, async ({ page, picture }) => {
+    const items = Array.from({ length: 30 }, (_, index) => ({ ...data.item(1001, index, false), block: 1001 }));
+    const json = { items, next: null, previous: null, missing: 1000 };
+    await page.route('**/api/messages', route => route.fulfill({ json }));
+    await page.goto('/');
+    await page.getByText('No node has block 1,000').waitFor();
+    await picture('pruned');
   }));

@@ -45,8 +45,9 @@ const DECEPTIVE = [
 ];
 
 /** Serves these texts as the previews of the first page. @param {Page} page @param {string[]} texts */
-async function showMessages(page, texts) {
-  const items = texts.map((preview, index) => ({ ...data.item(data.BLOCKS.message, index, false), block: 1, preview }));
+async function showMessages(page, texts, previewIsJson = false) {
+  const item = (/** @type {number} */ index) => data.item(data.BLOCKS.message, index, false);
+  const items = texts.map((preview, index) => ({ ...item(index), block: 1, preview, previewIsJson }));
   await page.route('**/api/messages', route => route.fulfill({ json: { items, next: null, previous: null } }));
   await page.goto('/');
   const previews = page.locator('.envelope-row > span > code');
@@ -144,4 +145,116 @@ test('every view marks names and keeps their spelling', () =>
       assert.match(text, /aU\+200Bz می\u200cشود/, path);
       assert.doesNotMatch(text, /\u200b|U\+200C/, path);
     }
+  }));
+
+/**
+ * Returns the characters in the visible part of an element, in the order of the text and from left to right.
+ * @param {import('playwright-core').Locator} element
+ */
+const visibleText = element =>
+  element.evaluate(element => {
+    const frame = element.getBoundingClientRect();
+    const shown = [];
+    for (const nodes = document.createTreeWalker(element, NodeFilter.SHOW_TEXT); nodes.nextNode();) {
+      for (const { 0: char, index } of String(nodes.currentNode.nodeValue).matchAll(/\S/g)) {
+        const range = new Range();
+        range.setStart(nodes.currentNode, index);
+        range.setEnd(nodes.currentNode, index + 1);
+        const { left, right, top, bottom } = range.getBoundingClientRect();
+        const isInside = left > frame.left - 1 && right < frame.right + 1 && (top + bottom) / 2 < frame.bottom;
+        if (isInside) shown.push({ char, left });
+      }
+    }
+    const text = (/** @type {{ char: string }[]} */ chars) => chars.map(({ char }) => char).join('');
+    return { logical: text(shown), fromLeft: text(shown.toSorted((one, other) => one.left - other.left)) };
+  });
+
+test('text that is not JSON has the order that the browser gives it', () =>
+  withPage({}, async ({ page, picture }) => {
+    const texts = [
+      'הזמנה "4711": שולמה במלואה על ידי דנה.',
+      'تم رفض الطلب "A17": الرصيد غير كاف.',
+      'התשלום נכשל עם השגיאה {"code":51} ויש לנסות שוב מחר.',
+      '["דנה", "משה"] שילמו היום',
+    ];
+    const expected = [];
+    for (const text of texts) {
+      await page.evaluate(textContent => {
+        document.body.replaceChildren(Object.assign(document.createElement('pre'), { dir: 'auto', textContent }));
+      }, text);
+      expected.push(await visibleText(page.locator('pre')));
+      assert.deepEqual(await visibleText(await showPayload(page, text, 'text')), expected.at(-1));
+    }
+    const rows = await showMessages(page, texts);
+    assert.deepEqual(await Promise.all((await rows.all()).map(visibleText)), expected);
+    await picture('text-sentences');
+  }));
+
+test('all JSON keeps the order of its items', () =>
+  withPage({}, async ({ page, picture }) => {
+    const names = ['דנה', 'משה', '100'];
+    const texts = [
+      ...[true, null, -1, '\\', {}].map(first => JSON.stringify([first, 'דנה', 'משה', 100])),
+      JSON.stringify({ nested: JSON.stringify(['דנה', 'משה', 100]) }),
+    ];
+    for (const row of await (await showMessages(page, texts)).all()) await assertFromLeft(row, names);
+    await picture('text-json-rows');
+    await assertFromLeft(await showMessages(page, ['[true,"דנה","משה",100,…'], true), names);
+    const listing = await showPayload(page, JSON.stringify([true, 'דנה', 'משה', 100, 'x '.repeat(9000)]), 'json');
+    await page.getByRole('button', { name: 'Raw' }).click();
+    await assertFromLeft(listing.filter({ hasText: '[true,' }), names);
+  }));
+
+test('a row ends after a whole word at every width', () =>
+  withPage({}, async ({ page, picture }) => {
+    const rows = [
+      ['{"note": "', '1500 ', ...Array(20).fill(['שקלים ', 'הועברו ']).flat(), '"}'],
+      ['Note: ', ...Array(20).fill(['לא ', 'לשלם ']).flat()],
+      Array(20).fill(['לשלם ', '1500 ']).flat(),
+      Array(20).fill(['pay ', '1,500.25 ']).flat(),
+      ['{', ...Array(20).fill(['"amount":', '1500000,']).flat(), '"end":0}'],
+    ];
+    const lines = await showMessages(
+      page,
+      rows.map(words => words.join('')),
+    );
+    for (const width of [320, 390, 555, 900, 1280]) {
+      await page.setViewportSize({ width, height: 800 });
+      for (const [index, words] of rows.entries()) {
+        const starts = words.map((_, count) => words.slice(0, count).join('').replaceAll(' ', ''));
+        const { logical } = await visibleText(lines.nth(index));
+        assert.ok(starts.indexOf(logical) > 1, `${logical} at ${width} px`);
+      }
+      await picture(`text-cut-${width}`);
+    }
+    // The browser's own ellipsis would cover characters that still have a position.
+    const hasEllipsis = (/** @type {Element[]} */ all) =>
+      all
+        .map(one => getComputedStyle(one))
+        .some(style => style.textOverflow !== 'clip' || style.webkitLineClamp !== 'none');
+    assert.equal(await page.locator('.rows *').evaluateAll(hasEllipsis), false);
+  }));
+
+test('a payload of invisible characters shows all of them in few elements', () =>
+  withPage({}, async ({ page }) => {
+    for (const value of ['\u200b'.repeat(60_000), 'a\u200b'.repeat(60_000), Array(30_000).fill('\u200b')]) {
+      const listing = await showPayload(page, JSON.stringify({ value }), 'json');
+      assert.equal((await listing.textContent())?.split('U+200B').length, Array.isArray(value) ? 30_001 : 60_001);
+      assert.ok((await listing.evaluate(pre => pre.querySelectorAll('*').length)) < 1000);
+    }
+  }));
+
+test('JSON with many right-to-left strings is divided into small blocks', () =>
+  withPage({}, async ({ page }) => {
+    const names = Array(10_000).fill('דנה');
+    const listing = await showPayload(page, JSON.stringify(names), 'json');
+    assert.equal(await listing.textContent(), JSON.stringify(names, null, 2));
+    const sizes = await listing.evaluate(pre => Array.from(pre.children, block => block.childElementCount));
+    assert.ok(Math.max(...sizes) < 1000);
+  }));
+
+test('a long string of mixed directions is shown page by page', () =>
+  withPage({}, async ({ page }) => {
+    await showPayload(page, JSON.stringify(['א a '.repeat(50_000)]), 'json');
+    await page.getByText('Bytes 0 to 16,383').waitFor();
   }));

@@ -1,4 +1,4 @@
-//! The plan file: JSON, with binary data in base64. A plan of one step is that step's envelope.
+//! Reads and writes plan files. A plan of one step is that step's envelope.
 
 use std::path::Path;
 
@@ -7,9 +7,10 @@ use base64::engine::general_purpose::STANDARD;
 use bytes::Bytes;
 use client::config_change::facts::plain;
 use client::config_update::UpdateEnvelope;
+use client::config_update::plan_file::StoredPlan;
 use configtx::limits::UPDATE_SIGNATURES_MAX;
 use protos::ChannelId;
-use serde::{Deserialize, Serialize};
+use serde::Deserialize;
 
 use super::new_channel::{Approval, NewChannel};
 use super::sequence::is_step;
@@ -21,21 +22,6 @@ use crate::{Failure, output};
 pub(in crate::config) enum Document {
     Plan(Plan),
     Other(Bytes),
-}
-
-#[derive(Serialize, Deserialize)]
-#[serde(tag = "plan", deny_unknown_fields)]
-enum Stored {
-    /// Each step is the content of an update file.
-    #[serde(rename = "updates/1")]
-    Updates { steps: Vec<String> },
-    /// Each signature follows its serialized identity.
-    #[serde(rename = "channel/1")]
-    NewChannel {
-        from: String,
-        genesis: String,
-        signatures: Vec<[String; 2]>,
-    },
 }
 
 /// The field that distinguishes a plan from other JSON files.
@@ -91,13 +77,13 @@ impl Plan {
 
     fn decode(content: &[u8]) -> Result<Self, Failure> {
         match input::json::parse(&input::text::decode(content)?)? {
-            Stored::Updates { steps } => {
+            StoredPlan::Updates { steps } => {
                 let updates = steps
                     .iter()
                     .map(|step| Ok(UpdateEnvelope::from_bytes(binary(step)?)?));
                 Sequence::by_channel(updates.collect::<Result<_, Failure>>()?).map(Self::Updates)
             }
-            Stored::NewChannel {
+            StoredPlan::NewChannel {
                 from,
                 genesis,
                 signatures,
@@ -143,7 +129,7 @@ impl Plan {
                 {
                     return Ok(only.unsigned());
                 }
-                Stored::Updates {
+                StoredPlan::Updates {
                     steps: updates
                         .iter()
                         .map(|update| STANDARD.encode(update.unsigned()))
@@ -153,7 +139,7 @@ impl Plan {
             Self::NewChannel(channel) => {
                 let encode =
                     |one: &Approval| [STANDARD.encode(&one.identity), STANDARD.encode(&one.signature)];
-                Stored::NewChannel {
+                StoredPlan::NewChannel {
                     from: channel.from.to_string(),
                     genesis: STANDARD.encode(channel.genesis.bytes()),
                     signatures: channel.approvals.iter().map(encode).collect(),

@@ -7,6 +7,7 @@ use std::collections::BTreeMap;
 use std::sync::Arc;
 
 use client::config_update::UpdateEnvelope;
+use client::config_update::plan_file::STEPS_MAX;
 use configtx::Bundle;
 use configtx::tree::Tree;
 use configtx::update::Update;
@@ -20,8 +21,6 @@ use crate::lookup::session::Session;
 use crate::membership::Transition;
 use crate::{Failure, consenters};
 
-/// A plan has one step for each node of an organisation, and a review keeps the config of every step in memory.
-const STEPS_MAX: usize = 64;
 /// The `mod_policy` of a step's read set, which validation ignores. It distinguishes a step from a single update, also
 /// after Fabric's tools have signed it and rebuilt its envelope.
 const STEP_MARK: &str = "plan-step";
