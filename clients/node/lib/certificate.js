@@ -12,7 +12,12 @@ const [BOOLEAN, BIT_STRING, T61_STRING, BMP_STRING, SEQUENCE] = [0x01, 0x03, 0x1
 const [KEY_ID, VERSION, LIST_EXTENSIONS, EXTENSIONS] = [0x80, 0xa0, 0xa0, 0xa3];
 const [UNIT, SUBJECT_KEY_ID, BASIC_CONSTRAINTS, AUTHORITY_KEY_ID] = ['55040b', '551d0e', '551d13', '551d23'];
 const [KEY_USAGES, SERVER_USAGE, ANY_USAGE] = ['551d25', '2b06010505070301', '551d2500'];
-const CA_HASHES = ['sha256', 'sha384', 'sha512'];
+const CA_HASH_BITS = [256, 384, 512];
+/** Encoded object identifiers without their last arc. */
+const [ECDSA_ID, RSA_ID, SHA2_ID] = ['06082a8648ce3d0403', '06092a864886f70d0101', '06096086480165030402'];
+const [ED25519_ID, NULL] = ['06032b6570', '0500'];
+/** The fields of a revocation list: version, algorithm, issuer, one or two times, entries and extensions. */
+const LIST_TAGS = /^(02)?3030..(17|18)?30a0/;
 
 /** @typedef {{ tag: number, content: Buffer, whole: Buffer }} Element */
 
@@ -105,6 +110,22 @@ function text({ tag, content }) {
   return content.toString(tag === T61_STRING ? 'latin1' : 'utf8');
 }
 
+/** @param {string} stem @param {number} arc @param {string} parameters */
+function identifier(stem, arc, parameters = '') {
+  return Buffer.concat([Buffer.from(stem, 'hex'), Buffer.of(arc), Buffer.from(parameters, 'hex')]);
+}
+
+/**
+ * Declares RSA-PSS with the hash function `arc` for the message and the mask.
+ * @param {number} arc @param {number} saltLength @param {string} hashParameters
+ */
+function pssAlgorithm(arc, saltLength, hashParameters) {
+  const hashing = encode(SEQUENCE, identifier(SHA2_ID, arc, hashParameters));
+  const parameters = [hashing, encode(SEQUENCE, identifier(RSA_ID, 8), hashing), Buffer.of(2, 1, saltLength)];
+  const tagged = parameters.map((one, at) => encode(0xa0 + at, one));
+  return Buffer.concat([identifier(RSA_ID, 10), encode(SEQUENCE, ...tagged)]);
+}
+
 /**
  * Removes the bytes after the two numbers of an ECDSA signature, which orderers ignore.
  * @param {Buffer} signature
@@ -187,34 +208,60 @@ class Certificate {
 
   /**
    * Whether this CA has signed the revocation list, which is PEM or DER, and it includes the certificate.
+   *
+   * Never applies a list that the orderers ignore. An organisation could otherwise void the blocks of its consenter.
    * @param {Certificate} other @param {Buffer} crl
    */
   hasRevoked(other, crl) {
-    const [signed, , signature] = fields(crl.toString('latin1', 0, BEGIN.length) === BEGIN ? firstPemBlock(crl) : crl);
-    if (!signed || !signature) throw new RangeError('malformed revocation list');
-    const parts = elements(signed.content);
-    // The first two sequences are the algorithm and the issuer.
-    const entries = elements(parts.filter(({ tag }) => tag === SEQUENCE)[2]?.content);
+    const der = crl.toString('latin1', 0, BEGIN.length) === BEGIN ? firstPemBlock(crl) : crl;
+    const [signed, algorithm, signature] = fields(der);
+    if (!signed || !algorithm || !signature) throw new RangeError('malformed revocation list');
+    const all = elements(signed.content);
+    const tags = LIST_TAGS.exec(Buffer.from(all.map(({ tag }) => tag)).toString('hex'));
+    if (!tags) return false;
+    const parts = all.slice(0, tags[0].length / 2).slice(-2);
+    const entries = elements(parts[0]?.content);
     if (!entries.some(({ content }) => elements(content)[0]?.content.equals(other.#serial))) return false;
     const [named] = elements(extension(parts, LIST_EXTENSIONS, AUTHORITY_KEY_ID)?.content);
     const own = extension(this.#optional, EXTENSIONS, SUBJECT_KEY_ID);
     if (named?.tag !== KEY_ID || !own?.content.equals(named.content)) return false;
-    return this.#hasCertified(signed.whole, bits(signature));
+    return this.#hasCertified(signed.whole, bits(signature), algorithm.content);
   }
 
-  /** @param {Buffer} signed @param {Buffer} signature */
-  #hasCertified(signed, signature) {
-    return CA_HASHES.some((hash) => this.#verifies(signed, signature, hash));
+  /**
+   * Tries the `declared` algorithm, or else all algorithms.
+   * @param {Buffer} signed @param {Buffer} signature @param {Buffer} [declared]
+   */
+  #hasCertified(signed, signature, declared) {
+    const usable = this.#algorithms().filter(({ names }) => !declared || names.some((name) => name.equals(declared)));
+    return usable.some(({ hash, pss }) => this.#verifies(signed, signature, hash, pss));
   }
 
-  /** @param {Buffer} message @param {Buffer} signature @param {string} hash */
-  #verifies(message, signature, hash) {
+  /**
+   * Yields each signature algorithm for this key: its standard identifiers, hash function and padding.
+   * @returns {Generator<{ names: Buffer[], hash: string, pss?: object }>}
+   */
+  *#algorithms() {
+    for (const [at, size] of CA_HASH_BITS.entries()) {
+      const [arc, hash] = [at + 1, `sha${size}`];
+      if (this.#publicKey?.asymmetricKeyType === 'rsa') {
+        yield { names: ['', NULL].map((none) => identifier(RSA_ID, 10 + arc, none)), hash };
+        const pss = { padding: constants.RSA_PKCS1_PSS_PADDING, saltLength: size / 8 };
+        yield { names: ['', NULL].map((none) => pssAlgorithm(arc, pss.saltLength, none)), hash, pss };
+      } else if (this.curveOrder) {
+        yield { names: ['', NULL].map((none) => identifier(ECDSA_ID, 1 + arc, none)), hash };
+      } else {
+        yield { names: [Buffer.from(ED25519_ID, 'hex')], hash };
+      }
+    }
+  }
+
+  /** @param {Buffer} message @param {Buffer} signature @param {string} hash @param {object} [pss] */
+  #verifies(message, signature, hash, pss) {
     const key = this.#publicKey;
     if (!key) return false;
     try {
-      if (verify(key.asymmetricKeyType === 'ed25519' ? null : hash, message, key, signature)) return true;
-      const padding = constants.RSA_PKCS1_PSS_PADDING;
-      return key.asymmetricKeyType === 'rsa' && verify(hash, message, { key, padding }, signature);
+      return verify(key.asymmetricKeyType === 'ed25519' ? null : hash, message, { key, ...pss }, signature);
     } catch {
       return false;
     }

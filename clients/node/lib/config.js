@@ -56,6 +56,11 @@ class ChannelConfig {
     this.organisations = this.#stated;
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     this.consenters = new Map(bftEntries(block).map((entry) => [entry.uint32(1), entry]));
+    const faulty = faultyMax(this.consenters.size);
+    /** How many orderers' keys make a block: a BFT quorum, and otherwise one. */
+    this.keysForBlock = Math.ceil((this.consenters.size + faulty + 1) / 2);
+    /** How many orderers' keys make a proof: one, unless the channel is BFT with at least four consenters. */
+    this.keysForProof = faulty + 1;
     this.signaturesMax = Math.max(SIGNATURES_MAX_FLOOR, 4 * this.consenters.size);
   }
 
@@ -79,7 +84,7 @@ class ChannelConfig {
   }
 
   /**
-   * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
+   * A BFT consenter, unless it is revoked. Ignores the rest of its MSP, which one organisation controls.
    * @param {number} id
    * @returns {Identity | undefined}
    */
@@ -87,7 +92,8 @@ class ChannelConfig {
     const entry = this.consenters.get(id);
     if (entry && !this.#listed.has(id)) {
       const consenter = unlessMalformed(() => new BareIdentity(entry.bytes(4), entry.bytes(5)));
-      this.#listed.set(id, consenter);
+      const isRevoked = consenter && this.#stated.revokes(consenter.msp.id, consenter.certificate);
+      this.#listed.set(id, isRevoked ? undefined : consenter);
     }
     return this.#listed.get(id);
   }
@@ -136,10 +142,9 @@ class ChannelConfig {
       const namesView = nonce.length >= 16 && nonce.subarray(0, 8).equals(MADE_FOR);
       return [{ signer, view: namesView ? nonce.toString('hex', 8, 16) : undefined }];
     });
-    const quorum = Math.ceil((this.consenters.size + faultyMax(this.consenters.size) + 1) / 2);
     return valid.some(({ view }) => {
       const together = valid.filter((other) => other.view === undefined || other.view === view);
-      return new Set(together.map(({ signer }) => signer)).size >= quorum;
+      return new Set(together.map(({ signer }) => signer)).size >= this.keysForBlock;
     });
   }
 }

@@ -136,10 +136,23 @@ class Msp {
     const hasSubordinate = (/** @type {Certificate} */ ca) =>
       intermediates.some((other) => !other.signed.equals(ca.signed) && ca.hasIssued(other));
     if (issuers.length === 1 && issuers.some(hasSubordinate)) return false;
-    const crls = this.#config.all(5);
-    return issuers.some(
-      (ca) => this.#hasUnits(certificate, ca) && !crls.some((crl) => ca.hasRevoked(certificate, crl)),
-    );
+    return issuers.some((ca) => this.#hasUnits(certificate, ca) && !this.#isRevoked(certificate, ca));
+  }
+
+  /**
+   * Whether the certificate is certainly on a revocation list of its CA.
+   * @param {Certificate} certificate
+   */
+  revokes(certificate) {
+    if (!this.#config.all(5).length) return false;
+    const issuers = (this.#cas ??= this.#readCas()).all.filter((ca) => ca.hasIssued(certificate));
+    const isRevoked = unlessMalformed(() => issuers.every((ca) => this.#isRevoked(certificate, ca)));
+    return issuers.length > 0 && Boolean(isRevoked);
+  }
+
+  /** @param {Certificate} certificate @param {Certificate} issuer */
+  #isRevoked(certificate, issuer) {
+    return this.#config.all(5).some((crl) => issuer.hasRevoked(certificate, crl));
   }
 
   #readCas() {
@@ -223,6 +236,14 @@ class Organisations {
       if (orderers.includes(group)) this.#orderers.add(id);
     }
     for (const id of [...barred, ...conflicts]) this.#msps.delete(id);
+  }
+
+  /**
+   * Whether the organisation with this MSP ID has revoked the certificate.
+   * @param {string} id @param {Certificate} certificate
+   */
+  revokes(id, certificate) {
+    return this.#msps.get(id)?.revokes(certificate) ?? false;
   }
 
   /**

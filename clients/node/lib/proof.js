@@ -3,7 +3,7 @@
 
 const { types } = require('node:util');
 const { Certificate, subject, unpadded } = require('./certificate.js');
-const { BareIdentity, ChannelConfig, faultyMax } = require('./config.js');
+const { BareIdentity, ChannelConfig } = require('./config.js');
 const { InvalidProofError } = require('./errors.js');
 const { Block, Envelope, Message, encode, isMalformed, sha256 } = require('./messages.js');
 const { GROUPS, ORDERER, child, messages } = require('./msp.js');
@@ -16,6 +16,8 @@ const MAGIC_2 = Buffer.from('ordain proof 2\n');
 const PROOF_BYTES_MAX = 256 << 20;
 const HASH_BYTES = 32;
 const MALFORMED = 'the file is corrupt, or is not a proof of format version 1 or 2';
+const NOT_BFT =
+  "one orderer's key is enough to make the proof: its config is not BFT, or has fewer than four consenters";
 const NO_ORDERER_ROLE =
   'the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it';
 
@@ -29,7 +31,14 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
 
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
 /** @typedef {import('./msp.js').Identity} Identity */
-/** @typedef {{ orderers: Identity[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
+
+/**
+ * Distinct orderers whose signatures are sufficient under one config.
+ * @typedef {object} Witnesses
+ * @property {Identity[]} orderers
+ * @property {boolean} isBft Whether that config has the consensus type BFT.
+ * @property {boolean} needsSeveralKeys
+ */
 
 /**
  * The facts that a valid proof establishes.
@@ -41,7 +50,8 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
  * @property {ProofSigner} signer
  * @property {Buffer} data
  * @property {ProofSigner[]} orderers The orderers that vouch for the position.
- * @property {boolean} isBft Whether more than f members of a BFT channel vouch. Otherwise one signature was sufficient.
+ * @property {boolean} isBft Whether one orderer's key cannot make such a proof: more than f of at least four BFT
+ * consenters vouch.
  * @property {number} configBlock Number of the last config block.
  * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
@@ -76,9 +86,7 @@ function verifyProof(proof, genesis, options = {}) {
   } catch (cause) {
     throw new InvalidProofError(`the proof is invalid: ${/** @type {Error} */ (cause).message}`, { cause });
   }
-  if (requireBft && !proven.isBft) {
-    throw new InvalidProofError('the proof is not vouched for by the members of a BFT channel');
-  }
+  if (requireBft && !proven.isBft) throw new InvalidProofError(NOT_BFT);
   if (required && required !== proven.configHash) {
     throw new InvalidProofError(`the proof ends at a config with the hash ${proven.configHash}, not ${required}`);
   }
@@ -167,9 +175,10 @@ class VerifiedConfig {
     check(this.block.isWellFormed(), `config block ${this.block.number} is malformed`);
     this.config = new ChannelConfig(this.block);
     this.isBft = this.config.consenters.size > 0;
-    this.statementsNeeded = faultyMax(this.config.consenters.size) + 1;
+    /** Whether one orderer's key can neither vouch under this config, nor have invented its consenters. */
+    this.needsSeveralKeys = this.config.keysForProof > 1;
     /** @type {Witnesses} The orderers that signed the block. */
-    this.witnesses = { orderers: [], isBft: this.isBft };
+    this.witnesses = { orderers: [], isBft: this.isBft, needsSeveralKeys: this.needsSeveralKeys };
   }
 
   /**
@@ -184,6 +193,7 @@ class VerifiedConfig {
     // Otherwise one Raft organisation could invent the consenters of a BFT config.
     const isUnverified = update.unverified.has(child(next.config.root, GROUPS, 'Orderer'));
     check(this.isBft || !(next.isBft && isUnverified), `${name} is an unverified migration to BFT`);
+    next.needsSeveralKeys &&= this.needsSeveralKeys || !isUnverified;
     next.mayEndProof = update.changesConfig || this.isBft;
     return next;
   }
@@ -228,7 +238,7 @@ class VerifiedConfig {
     const witnesses = this.#witnesses(counted, 'the statement', (identity, signature) =>
       this.statementSigner(statement, identity, signature),
     );
-    const [found, needed] = [witnesses.orderers.length, this.statementsNeeded];
+    const [found, needed] = [witnesses.orderers.length, this.config.keysForProof];
     check(found >= needed, `the statement has ${found} of the ${needed} required signatures`);
     return witnesses;
   }
@@ -297,7 +307,7 @@ class VerifiedConfig {
       orderers.set(signer.certificate.key, signer);
     }
     check(orderers.size, `${name} has no signature of an orderer`);
-    return { orderers: [...orderers.values()], isBft: this.isBft };
+    return { orderers: [...orderers.values()], isBft: this.isBft, needsSeveralKeys: this.needsSeveralKeys };
   }
 }
 
@@ -322,7 +332,7 @@ function verify(proof, trustedHash) {
   const { orderedUnder, last } = verifyConfigs(file, trustedHash);
   const disclosesBlock = file.all(6).length > 0;
   const genesisHash = file.all(7)[0] ?? configBlock(firstConfig(file)).hash();
-  const { orderers, isBft } = disclosesBlock
+  const { orderers, isBft, needsSeveralKeys } = disclosesBlock
     ? wholeBlockWitnesses(file, last)
     : last.statementWitnesses(last.statement(file, genesisHash), messages(file, 5));
   return {
@@ -331,7 +341,7 @@ function verify(proof, trustedHash) {
     index: file.number(3),
     ...verifyTransaction(file.bytes(4), orderedUnder),
     orderers: orderers.map(named),
-    isBft,
+    isBft: needsSeveralKeys,
     configBlock: last.block.number,
     configHash: last.block.hash().toString('hex'),
     disclosesBlock,

@@ -139,18 +139,19 @@ class Prover {
     /** @type {Buffer[]} */
     const parts = [...records.map((one) => encode({ 1: one })), encode({ 2: number, 3: index, 4: entry })];
     const statements = await this.#statements(new Message(Buffer.concat(parts)), genesis, strict(last));
+    let { isBft } = last;
     if (statements.length) {
       parts.push(...statements, encode({ 7: start.number ? genesis.hash() : '' }));
     } else {
       // A block after the last config has the signatures of the current orderers.
       const end = Math.max(Math.min(newest.number, last.block.number + 1), last.block.number, block.number);
       parts.push(encode({ 6: await this.#wholeBlock(block, index, start, end, last) }));
+      if (end === last.block.number) isBft = last.witnesses.isBft;
     }
     const bytes = write(new Message(Buffer.concat(parts)));
     checkSize(bytes.length);
     const proven = verify(bytes, start.hash());
-    if (this.#chain.trust.isBft && !proven.isBft)
-      throw new UnavailableError('no block follows the migration to BFT yet');
+    if (this.#chain.trust.isBft && !isBft) throw new UnavailableError('no block follows the migration to BFT yet');
     if (proven.txId !== txId) throw new RangeError(`block ${number} has transaction ${proven.txId} there, not ${txId}`);
     return { bytes, proven };
   }
@@ -214,7 +215,7 @@ class Prover {
       return 'signed';
     };
     const orderers = [...this.#chain.orderers];
-    const needed = last.statementsNeeded;
+    const needed = last.config.keysForProof;
     const rules = { isEnough: () => valid.size >= needed };
     const results = [...(await gather(orderers, (orderer) => ask(orderer).catch(ordererFault), rules)).values()];
     if (valid.size >= needed) return [...valid.values()];

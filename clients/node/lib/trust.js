@@ -126,8 +126,8 @@ class Trust {
    */
   async learn(found, members) {
     await Promise.all(found.map(({ orderer, newest }) => this.observe(orderer, newest)));
-    // A single member could hide a migration to BFT.
-    if (!this.isBft && found.length <= faultyMax(members)) {
+    // A single member could hide a migration to BFT, or that it is no longer the sole consenter.
+    if (this.claimedConsenters <= 1 && found.length <= faultyMax(members)) {
       throw new UnavailableError(`too few orderers responded to be trusted: ${found.length} of ${members}`);
     }
   }
@@ -213,7 +213,8 @@ class Trust {
 
   /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source */
   async #prove(block, config, source, first = block) {
-    if (config?.consenters.size) {
+    // A sole BFT consenter, like a Raft node, can still sign other blocks after the channel has gained members.
+    if (config?.consenters.size && (config.keysForBlock > 1 || this.claimedConsenters === 1)) {
       checkSignatures(block, config);
       if (!this.#isLinked(first)) await this.#proveInChain(block, source);
     } else if (block.number === 0 && this.#genesis) {

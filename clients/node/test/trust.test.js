@@ -25,7 +25,7 @@ test('padded signatures count towards a quorum', () => {
   return assert.doesNotReject(trust(bft, bft, bft[0]).check(altered(bft[1], { metadata }), 0));
 });
 
-test('a listed consenter counts whatever its MSP contains', () => {
+test('a listed consenter counts even without its CA', () => {
   const config = new ChannelConfig(bft[0]);
   const signer = bft[1].metadata.message(2).message(3).uint32(1);
   config.consenters.set(signer, new Message(encode({ 4: 'Org1MSP', 5: config.consenters.get(signer).bytes(5) })));

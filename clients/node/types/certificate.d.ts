@@ -40,6 +40,8 @@ declare class Certificate {
     hasIssued(other: Certificate): boolean;
     /**
      * Whether this CA has signed the revocation list, which is PEM or DER, and it includes the certificate.
+     *
+     * Never applies a list that the orderers ignore. An organisation could otherwise void the blocks of its consenter.
      * @param {Certificate} other @param {Buffer} crl
      */
     hasRevoked(other: Certificate, crl: Buffer): boolean;

@@ -28,6 +28,10 @@ declare class ChannelConfig {
     organisations: Organisations;
     /** Each `common.Consenter` by id; empty unless the channel is of type BFT. */
     consenters: Map<number, Message>;
+    /** How many orderers' keys make a block: a BFT quorum, and otherwise one. */
+    keysForBlock: number;
+    /** How many orderers' keys make a proof: one, unless the channel is BFT with at least four consenters. */
+    keysForProof: number;
     signaturesMax: number;
     /** @param {Block} block */
     constructor(block: Block);
@@ -41,7 +45,7 @@ declare class ChannelConfig {
     /** Whether no unverified change affects this config. */
     get isFullyVerified(): boolean;
     /**
-     * A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP.
+     * A BFT consenter, unless it is revoked. Ignores the rest of its MSP, which one organisation controls.
      * @param {number} id
      * @returns {Identity | undefined}
      */

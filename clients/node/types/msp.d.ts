@@ -70,6 +70,11 @@ declare class Msp {
      * @param {Certificate} certificate
      */
     isValid(certificate: Certificate): boolean;
+    /**
+     * Whether the certificate is certainly on a revocation list of its CA.
+     * @param {Certificate} certificate
+     */
+    revokes(certificate: Certificate): boolean;
 }
 /** A certificate, and the organisation that it claims. */
 declare class Identity {
@@ -103,6 +108,11 @@ declare class Organisations {
      * @param {string[]} capabilities Replace those of the config.
      */
     constructor(root: Message, unverified?: Set<Message>, barred?: Set<string>, capabilities?: string[]);
+    /**
+     * Whether the organisation with this MSP ID has revoked the certificate.
+     * @param {string} id @param {Certificate} certificate
+     */
+    revokes(id: string, certificate: Certificate): boolean;
     /**
      * Reads an X.509 identity of the channel, which may be invalid.
      * @param {Buffer} serialized

@@ -4,7 +4,7 @@ export { VerifiedConfig };
 export { verify };
 export { verifyProof };
 export { write };
-import { BareIdentity, ChannelConfig, faultyMax } from './config.js';
+import { BareIdentity, ChannelConfig } from './config.js';
 import { Block, Envelope, Message, encode, isMalformed, sha256 } from './messages.js';
 declare const PROOF_BYTES_MAX: number;
 declare const HASH_BYTES = 32;
@@ -15,7 +15,11 @@ export type ProofSigner = {
 export type Identity = import('./msp.js').Identity;
 export type Witnesses = {
     orderers: Identity[];
+    /**
+     * Whether that config has the consensus type BFT.
+     */
     isBft: boolean;
+    needsSeveralKeys: boolean;
 };
 export type Proven = {
     channel: string;
@@ -29,7 +33,8 @@ export type Proven = {
      */
     orderers: ProofSigner[];
     /**
-     * Whether more than f members of a BFT channel vouch. Otherwise one signature was sufficient.
+     * Whether one orderer's key cannot make such a proof: more than f of at least four BFT
+     * consenters vouch.
      */
     isBft: boolean;
     /**
@@ -53,7 +58,13 @@ export type Proven = {
 };
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
 /** @typedef {import('./msp.js').Identity} Identity */
-/** @typedef {{ orderers: Identity[], isBft: boolean }} Witnesses Distinct orderers whose signatures are sufficient. */
+/**
+ * Distinct orderers whose signatures are sufficient under one config.
+ * @typedef {object} Witnesses
+ * @property {Identity[]} orderers
+ * @property {boolean} isBft Whether that config has the consensus type BFT.
+ * @property {boolean} needsSeveralKeys
+ */
 /**
  * The facts that a valid proof establishes.
  * @typedef {object} Proven
@@ -64,7 +75,8 @@ export type Proven = {
  * @property {ProofSigner} signer
  * @property {Buffer} data
  * @property {ProofSigner[]} orderers The orderers that vouch for the position.
- * @property {boolean} isBft Whether more than f members of a BFT channel vouch. Otherwise one signature was sufficient.
+ * @property {boolean} isBft Whether one orderer's key cannot make such a proof: more than f of at least four BFT
+ * consenters vouch.
  * @property {number} configBlock Number of the last config block.
  * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
@@ -98,7 +110,8 @@ declare class VerifiedConfig {
     block: Block;
     config: ChannelConfig;
     isBft: boolean;
-    statementsNeeded: number;
+    /** Whether one orderer's key can neither vouch under this config, nor have invented its consenters. */
+    needsSeveralKeys: boolean;
     /** @type {Witnesses} The orderers that signed the block. */
     witnesses: Witnesses;
     /** False for a Raft or solo config whose update changes nothing. */

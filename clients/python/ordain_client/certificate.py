@@ -28,6 +28,11 @@ UNIT, SUBJECT_KEY_ID, BASIC_CONSTRAINTS, AUTHORITY_KEY_ID = b"U\4\x0b", b"U\x1d\
 KEY_USAGES, SERVER_USAGE, ANY_USAGE = b"U\x1d\x25", b"+\6\1\5\5\7\3\1", b"U\x1d\x25\0"
 TEXT_ENCODINGS = {0x14: "latin-1", 0x1E: "utf-16-be"}
 CA_HASHES = (hashes.SHA256(), hashes.SHA384(), hashes.SHA512())
+ECDSA_ID, RSA_ID, SHA2_ID = map(bytes.fromhex, ("06082a8648ce3d0403", "06092a864886f70d0101", "06096086480165030402"))
+"""Encoded object identifiers without their last arc."""
+ED25519_ID, NULL = bytes.fromhex("06032b6570"), b"\5\0"
+LIST_TAGS = re.compile(rb"\x02?\x30\x30.[\x17\x18]?\x30\xa0", re.DOTALL)
+"""The fields of a revocation list: version, algorithm, issuer, one or two times, entries and extensions."""
 UNUSABLE = (InvalidSignature, TypeError, UnsupportedAlgorithm, ValueError, x509.InvalidVersion)
 
 
@@ -91,6 +96,13 @@ def _extensions(fields: list[_Element], tag: int) -> dict[bytes, bytes]:
         name, value, *_ = (part.content for part in _elements(extension.content) if part.tag != BOOLEAN)
         found.setdefault(name, value)
     return found
+
+
+def _pss_algorithm(arc: int, digest: hashes.HashAlgorithm, null: bytes) -> bytes:
+    """Declares RSA-PSS with the hash function `arc` for the message and the mask, and a salt as long as the digest."""
+    hashing = _encode(SEQUENCE, SHA2_ID + bytes([arc]) + null)
+    parameters = hashing, _encode(SEQUENCE, RSA_ID + b"\x08" + hashing), bytes([2, 1, digest.digest_size])
+    return RSA_ID + b"\x0a" + _encode(SEQUENCE, b"".join(_encode(*one) for one in enumerate(parameters, 0xA0)))
 
 
 def unpadded(signature: bytes) -> bytes:
@@ -170,23 +182,44 @@ class Certificate:
         return other._issuer == self._subject and self._has_certified(other.signed, signature)
 
     def has_revoked(self, other: Certificate, crl: bytes) -> bool:
-        """Whether this CA has signed the revocation list, which is PEM or DER, and it includes the certificate."""
-        signed, _, signature = islice(_fields(first_pem_block(crl) if crl.startswith(BEGIN) else crl), 3)
+        """Whether this CA has signed the revocation list, which is PEM or DER, and it includes the certificate.
+
+        Never applies a list that the orderers ignore. An organisation could otherwise void the blocks of its consenter.
+        """
+        signed, algorithm, signature = islice(_fields(first_pem_block(crl) if crl.startswith(BEGIN) else crl), 3)
         fields = list(_elements(signed.content))
-        # The first two sequences are the algorithm and the issuer.
-        entries = _elements(b"".join([field.content for field in fields if field.tag == SEQUENCE][2:3]))
+        if not (tags := LIST_TAGS.match(bytes(field.tag for field in fields))):
+            return False
+        fields = fields[tags.end() - 2 : tags.end()]
+        entries = _elements(fields[0].content)
         if not any(serial.content == other._serial for one in entries for serial in islice(_fields(one.whole), 1)):
             return False
         named = next(_fields(_extensions(fields, LIST_EXTENSIONS).get(AUTHORITY_KEY_ID, b"")), None)
         own = next(_elements(self._extensions.get(SUBJECT_KEY_ID, b"")), None)
         if not named or not own or (named.tag, named.content) != (KEY_ID, own.content):
             return False
-        return self._has_certified(signed.whole, _bits(signature))
+        return self._has_certified(signed.whole, _bits(signature), algorithm.content)
 
-    def _has_certified(self, signed: bytes, signature: bytes) -> bool:
-        return any(self._verifies(signed, signature, digest) for digest in CA_HASHES)
+    def _has_certified(self, signed: bytes, signature: bytes, declared: bytes | None = None) -> bool:
+        """Tries the `declared` algorithm, or else all algorithms."""
+        usable = ((digest, pss) for names, digest, pss in self._algorithms() if declared in (None, *names))
+        return any(self._verifies(signed, signature, digest, pss) for digest, pss in usable)
 
-    def _verifies(self, message: bytes, signature: bytes, digest: hashes.HashAlgorithm) -> bool:
+    def _algorithms(self) -> Iterator[tuple[list[bytes], hashes.HashAlgorithm, padding.PSS | None]]:
+        """Yields each signature algorithm for this key: its standard identifiers, hash function and padding."""
+        for arc, digest in enumerate(CA_HASHES, 1):
+            if isinstance(self.public_key, rsa.RSAPublicKey):
+                yield [RSA_ID + bytes([10 + arc]) + null for null in (b"", NULL)], digest, None
+                pss = padding.PSS(padding.MGF1(digest), digest.digest_size)
+                yield [_pss_algorithm(arc, digest, null) for null in (b"", NULL)], digest, pss
+            elif self.curve_order:
+                yield [ECDSA_ID + bytes([1 + arc]) + null for null in (b"", NULL)], digest, None
+            else:
+                yield [ED25519_ID], digest, None
+
+    def _verifies(
+        self, message: bytes, signature: bytes, digest: hashes.HashAlgorithm, pss: padding.PSS | None = None
+    ) -> bool:
         key = self.public_key
         try:
             if isinstance(key, ec.EllipticCurvePublicKey):
@@ -194,10 +227,7 @@ class Certificate:
             elif isinstance(key, ed25519.Ed25519PublicKey):
                 key.verify(signature, message)
             elif isinstance(key, rsa.RSAPublicKey):
-                try:
-                    key.verify(signature, message, padding.PKCS1v15(), digest)
-                except InvalidSignature:
-                    key.verify(signature, message, padding.PSS(padding.MGF1(digest), padding.PSS.AUTO), digest)
+                key.verify(signature, message, pss or padding.PKCS1v15(), digest)
             else:
                 return False
         except UNUSABLE:

@@ -50,6 +50,11 @@ class ChannelConfig:
         self._accepted_signers: list[Identity] = []
         self.consenters = {entry.uint32(1): entry for entry in bft_entries(block)}
         """Each `common.Consenter` by id; empty unless the channel is of type BFT."""
+        faulty = faulty_max(len(self.consenters))
+        self.keys_for_block = (len(self.consenters) + faulty + 2) // 2
+        """How many orderers' keys make a block: a BFT quorum, and otherwise one."""
+        self.keys_for_proof = faulty + 1
+        """How many orderers' keys make a proof: one, unless the channel is BFT with at least four consenters."""
         self.signatures_max = max(SIGNATURES_MAX_FLOOR, 4 * len(self.consenters))
 
     def verify_update(self, previous: ChannelConfig, *, is_lenient: bool = False) -> Update:
@@ -70,7 +75,7 @@ class ChannelConfig:
         return self.organisations is self._stated
 
     def consenter(self, consenter_id: int) -> Identity | None:
-        """A BFT consenter. The organisations have agreed on its key, whereas one of them alone controls its MSP."""
+        """A BFT consenter, unless it is revoked. Ignores the rest of its MSP, which one organisation controls."""
         return self._listed.get(consenter_id)
 
     @cached_property
@@ -78,7 +83,9 @@ class ChannelConfig:
         listed: dict[int, Identity] = {}
         for consenter_id, entry in self.consenters.items():
             with suppress(ValueError):
-                listed[consenter_id] = BareIdentity(entry.bytes(4), entry.bytes(5))
+                consenter = BareIdentity(entry.bytes(4), entry.bytes(5))
+                if not self._stated.revokes(entry.bytes(4), consenter.certificate):
+                    listed[consenter_id] = consenter
         return listed
 
     def has_signed(self, block: Block) -> bool:
@@ -119,5 +126,4 @@ class ChannelConfig:
             if signer and signer.has_signed(signed, signature.bytes(2)):
                 view = nonce[8:16] if nonce.startswith(MADE_FOR) and len(nonce) >= 16 else None
                 by_view.setdefault(view, set()).add(signer.certificate.signed)
-        quorum = (len(self.consenters) + faulty_max(len(self.consenters)) + 2) // 2
-        return any(len(signers | by_view[None]) >= quorum for signers in by_view.values())
+        return any(len(signers | by_view[None]) >= self.keys_for_block for signers in by_view.values())

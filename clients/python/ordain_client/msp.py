@@ -112,6 +112,13 @@ class Msp:
             return False
         return any(self._has_units(certificate, ca) and not self._is_revoked(certificate, ca) for ca in issuers)
 
+    def revokes(self, certificate: Certificate) -> bool:
+        """Whether the certificate is certainly on a revocation list of its CA."""
+        with suppress(ValueError):
+            issuers = [ca for ca in self._cas if ca.has_issued(certificate)] if self._config.all(5) else []
+            return bool(issuers) and all(self._is_revoked(certificate, ca) for ca in issuers)
+        return False
+
     def _has_subordinate(self, ca: Certificate) -> bool:
         return any(other.signed != ca.signed and ca.has_issued(other) for other in self._intermediates)
 
@@ -187,6 +194,10 @@ class Organisations:
                     self._orderers.add(msp)
         for name in (*barred, *conflicts):
             self._msps.pop(name, None)
+
+    def revokes(self, name: bytes, certificate: Certificate) -> bool:
+        """Whether the organisation with this MSP ID has revoked the certificate."""
+        return name in self._msps and self._msps[name].revokes(certificate)
 
     def identity(self, serialized: bytes) -> Identity | None:
         """Reads an X.509 identity of the channel, which may be invalid."""

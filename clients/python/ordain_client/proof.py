@@ -9,7 +9,7 @@ from datetime import datetime
 from hashlib import sha256
 
 from .certificate import Certificate, subject, unpadded
-from .config import INVALID, BareIdentity, ChannelConfig, faulty_max
+from .config import INVALID, BareIdentity, ChannelConfig
 from .errors import ClientError
 from .messages import Block, Envelope, Message, encode
 from .msp import GROUPS, ORDERER, Identity, child
@@ -21,6 +21,7 @@ MAGIC, MAGIC_2 = b"ordain proof 1\n", b"ordain proof 2\n"
 PROOF_BYTES_MAX = 256 << 20
 HASH_BYTES = 32
 MALFORMED = "the file is corrupt, or is not a proof of format version 1 or 2"
+NOT_BFT = "one orderer's key is enough to make the proof: its config is not BFT, or has fewer than four consenters"
 NO_ORDERER_ROLE = (
     "the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it"
 )
@@ -58,7 +59,7 @@ class Proven:
     orderers: list[ProofSigner]
     """The orderers that vouch for the position."""
     is_bft: bool
-    """Whether more than f members of a BFT channel vouch. Otherwise one orderer's signature was sufficient."""
+    """Whether one orderer's key cannot make such a proof: more than f of at least four BFT consenters vouch."""
     config_block: int
     config_hash: str
     """Header hash of the last config block. Keys that this config rejects cannot forge a proof with this hash."""
@@ -87,7 +88,7 @@ def verify_proof(
     except INVALID as error:
         raise InvalidProofError(f"the proof is invalid: {error}") from error
     if require_bft and not proven.is_bft:
-        raise InvalidProofError("the proof is not vouched for by the members of a BFT channel")
+        raise InvalidProofError(NOT_BFT)
     if required not in (None, proven.config_hash):
         raise InvalidProofError(f"the proof ends at a config with the hash {proven.config_hash}, not {required}")
     if proven.lacks_orderer_role:
@@ -158,6 +159,8 @@ class _Witnesses:
 
     orderers: list[Identity]
     is_bft: bool
+    """Whether that config has the consensus type BFT."""
+    needs_several_keys: bool
 
 
 class VerifiedConfig:
@@ -168,8 +171,9 @@ class VerifiedConfig:
         _require(self.block.is_well_formed(), f"config block {self.block.number} is malformed")
         self.config = ChannelConfig(self.block)
         self.is_bft = bool(self.config.consenters)
-        self.statements_needed = faulty_max(len(self.config.consenters)) + 1
-        self.witnesses = _Witnesses([], self.is_bft)
+        self.needs_several_keys = self.config.keys_for_proof > 1
+        """Whether one orderer's key can neither vouch under this config, nor have invented its consenters."""
+        self.witnesses = _Witnesses([], self.is_bft, self.needs_several_keys)
         """The orderers that signed the block."""
         self.may_end_proof = True
         """False for a Raft or solo config whose update changes nothing."""
@@ -183,6 +187,7 @@ class VerifiedConfig:
         # Otherwise one Raft organisation could invent the consenters of a BFT config.
         is_unverified = child(new.config.root, GROUPS, b"Orderer") in update.unverified
         _require(self.is_bft or not (new.is_bft and is_unverified), f"{name} is an unverified migration to BFT")
+        new.needs_several_keys &= self.needs_several_keys or not is_unverified
         new.may_end_proof = update.changes_config or self.is_bft
         return new
 
@@ -223,7 +228,7 @@ class VerifiedConfig:
             if signer or self.is_bft or not _if_signed(bare, _signed_text(statement, identity), signature):
                 signers.append(signer)
         witnesses = self._witnesses(signers, "the statement")
-        found, needed = len(witnesses.orderers), self.statements_needed
+        found, needed = len(witnesses.orderers), self.config.keys_for_proof
         _require(found >= needed, f"the statement has {found} of the {needed} required signatures")
         return witnesses
 
@@ -258,7 +263,7 @@ class VerifiedConfig:
                 raise ValueError(f"a signature of {name} is repeated, wrong, or not from an orderer")
             orderers[signer.certificate.key] = signer
         _require(orderers, f"{name} has no signature of an orderer")
-        return _Witnesses(list(orderers.values()), self.is_bft)
+        return _Witnesses(list(orderers.values()), self.is_bft, self.needs_several_keys)
 
 
 def _signed_text(statement: str, identity: bytes) -> bytes:
@@ -297,7 +302,7 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
         signer=_named(signer),
         data=payload.bytes(2),
         orderers=list(map(_named, witnesses.orderers)),
-        is_bft=witnesses.is_bft,
+        is_bft=witnesses.needs_several_keys,
         config_block=last.block.number,
         config_hash=last.block.hash().hex(),
         discloses_block=bool(file.all(6)),

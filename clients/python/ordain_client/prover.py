@@ -117,16 +117,19 @@ class _Prover:
             raise RefusedError(f"block {receipt.block} has no envelope {receipt.index}", status=Status.NOT_FOUND)
         configs, last = self._configs(start, newest)
         body = configs + encode({2: receipt.block, 3: receipt.index, 4: block.entries[receipt.index]})
+        is_bft = last.is_bft
         if statements := self._statements(Message(body), genesis, _strict(last)):
             body += statements + encode({7: genesis.hash() if start.number else b""})
         else:
             # A block after the last config has the signatures of the current orderers.
             end = max(min(newest.number, last.block.number + 1), last.block.number, block.number)
             body += encode({6: self._whole_block(block, receipt.index, start, end, last)})
+            if end == last.block.number:
+                is_bft = last.witnesses.is_bft
         content = write(Message(body))
         _check_size(len(content))
         proven = verify(content, start.hash())
-        if self._chain.trust.is_bft and not proven.is_bft:
+        if self._chain.trust.is_bft and not is_bft:
             raise UnavailableError("no block follows the migration to BFT yet")
         if proven.tx_id != receipt.tx_id:
             raise ValueError(f"block {receipt.block} has transaction {proven.tx_id} there, not {receipt.tx_id}")
@@ -162,7 +165,7 @@ class _Prover:
 
     def _statements(self, file: Message, genesis: Block, last: VerifiedConfig) -> bytes:
         """Encodes enough valid signatures. Empty if too few orderers can ever sign."""
-        statement, needed = last.statement(file, genesis.hash()), last.statements_needed
+        statement, needed = last.statement(file, genesis.hash()), last.config.keys_for_proof
         data = encode({1: file.number(2), 2: file.number(3), 3: last.block.number})
         request = self._chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, secrets.token_bytes(24))
 

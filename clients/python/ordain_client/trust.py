@@ -113,8 +113,8 @@ class Trust(Generic[Node]):
         """Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel."""
         for node, block in newest.items():
             self.observe(node, block)
-        # A single member could hide a migration to BFT.
-        if not self.is_bft and len(newest) <= faulty_max(members):
+        # A single member could hide a migration to BFT, or that it is no longer the sole consenter.
+        if self.claimed_consenters <= 1 and len(newest) <= faulty_max(members):
             raise UnavailableError(f"too few orderers responded to be trusted: {len(newest)} of {members}")
 
     def check(
@@ -369,7 +369,8 @@ class Trust(Generic[Node]):
 
     def _prove(self, block: Block, config: ChannelConfig | None, source: Node, first: Block | None = None) -> None:
         _check_content(block)
-        if config and config.consenters:
+        # A sole BFT consenter, like a Raft node, can still sign other blocks after the channel has gained members.
+        if config and config.consenters and (config.keys_for_block > 1 or self.claimed_consenters == 1):
             _check_signatures(block, config)
             if not self._is_linked(first or block):
                 self._prove_in_chain(block, source)

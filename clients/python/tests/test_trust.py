@@ -42,7 +42,7 @@ class TrustTest(unittest.TestCase):
         block = replace(BFT[1], metadata=Message(encode({1: slot.bytes(1)}) + b"".join(padded)))
         self.assertTrue(ChannelConfig(BFT[0]).has_signed(block))
 
-    def test_listed_consenter_counts_whatever_its_msp_contains(self) -> None:
+    def test_listed_consenter_counts_even_without_its_ca(self) -> None:
         config = ChannelConfig(BFT[0])
         signer = Message(BFT[1].metadata.bytes(2)).message(3).uint32(1)
         config.consenters[signer] = Message(encode({4: "Org1MSP", 5: config.consenters[signer].bytes(5)}))

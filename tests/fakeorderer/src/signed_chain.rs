@@ -25,6 +25,8 @@ pub struct SignedChain {
     bft_config: Config,
     migration: Option<BlockNumber>,
     last_config: BlockNumber,
+    /// How many consenters sign a BFT block.
+    quorum: u32,
 }
 
 impl SignedChain {
@@ -61,6 +63,7 @@ impl SignedChain {
             blocks: vec![genesis(config)],
             bft_config,
             migration: None,
+            quorum: 3,
             last_config: BlockNumber::GENESIS,
         }
     }
@@ -68,8 +71,19 @@ impl SignedChain {
     /// Returns a new chain with the same consenters, whose genesis block has the type BFT.
     #[must_use]
     pub fn bft_from_genesis(&self) -> Self {
+        self.bft_founded_by(4)
+    }
+
+    /// Like [`bft_from_genesis`](Self::bft_from_genesis), with only the first `count` consenters.
+    #[must_use]
+    pub fn bft_founded_by(&self, count: usize) -> Self {
+        let mut config = self.bft_config.clone();
+        if count < 4 {
+            set_consenters(&mut config, &self.bft_config, count);
+        }
         Self {
-            blocks: vec![genesis(self.bft_config.clone())],
+            blocks: vec![genesis(config)],
+            quorum: quorum(count),
             bft_config: self.bft_config.clone(),
             migration: Some(BlockNumber::GENESIS),
             last_config: BlockNumber::GENESIS,
@@ -109,7 +123,17 @@ impl SignedChain {
         self
     }
 
-    fn update(&mut self, edit: impl FnOnce(&mut Config)) {
+    /// Appends a config block that gives a BFT channel the first `count` of the four consenters.
+    #[must_use]
+    pub fn with_consenters(mut self, count: usize) -> Self {
+        let all = self.bft_config.clone();
+        self.update(|config| set_consenters(config, &all, count));
+        self.quorum = quorum(count);
+        self
+    }
+
+    /// Appends a config block with a change that the administrator of the orderer organisation signs.
+    pub fn update(&mut self, edit: impl FnOnce(&mut Config)) {
         let block = &self.blocks[usize::try_from(self.last_config.0).unwrap()];
         let current = Bundle::from_block(&block.decode().unwrap()).unwrap();
         let mut edited = current.config().clone();
@@ -169,7 +193,7 @@ impl SignedChain {
         blocks
     }
 
-    /// Appends a single-entry block. The block has one signature under Raft, and three under BFT.
+    /// Appends a single-entry block. The block has one signature under Raft, and those of a quorum under BFT.
     pub fn append(&mut self, entry: Bytes) {
         let tip = self.blocks.last().unwrap();
         let number = tip.number().next();
@@ -187,7 +211,7 @@ impl SignedChain {
             }
         };
         let signatures = if self.migration.is_some_and(|migration| migration < number) {
-            (1..=3).map(by_number).collect()
+            (1..=self.quorum).map(by_number).collect()
         } else {
             vec![raft_signature(4, &value, &header)]
         };
@@ -204,6 +228,21 @@ pub fn recorded(folder: &str) -> Vec<SealedBlock> {
     blocks
         .map(|bytes| SealedBlock::from_bytes(bytes.into()).unwrap())
         .collect()
+}
+
+fn quorum(consenters: usize) -> u32 {
+    bft::quorum(consenters).try_into().unwrap()
+}
+
+/// Lists the first `count` consenters of `all`.
+fn set_consenters(config: &mut Config, all: &Config, count: usize) {
+    let listed = &all.channel_group.as_ref().unwrap().groups["Orderer"].values["Orderers"];
+    let mut listed = Orderers::decode(listed.value.clone()).unwrap();
+    listed.consenter_mapping.truncate(count);
+    let group = orderer_group(config);
+    group.values.get_mut("Orderers").unwrap().value = listed.encode_to_vec().into();
+    let policy = bft::block_validation_policy(&listed.consenter_mapping);
+    group.policies.get_mut("BlockValidation").unwrap().policy = Some(policy);
 }
 
 fn genesis(config: Config) -> SealedBlock {

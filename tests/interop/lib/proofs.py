@@ -61,7 +61,7 @@ WITHOUT_SIGNER = {
     "revoked",
 }
 """Envelopes that Fabric rejects because of their creator or signature."""
-ABOUT_UPDATES = ("principal-", "rule-", "orphan-", "no-orderer-ou")
+ABOUT_UPDATES = ("principal-", "rule-", "orphan-", "no-orderer-ou", "keys-")
 CRYPTO = VECTORS / "ecdsa/crypto"
 NODES = [read_identity("OrdererMSP", one) for one in sorted(CRYPTO.glob("*/ord.vec.test/orderers/o[123].*/msp"))]
 NODE = NODES[0]
@@ -347,6 +347,19 @@ class Verdicts(unittest.TestCase):
             ("unverified", History().extend_orderer([user(1, "Admin"), NODE], migration), False),
             ("no migration", History().extend_orderer([user(1, "Admin"), NODE], b""), True),
         ])  # fmt: skip
+
+    def test_unverified_consenters_after_three_are_not_bft(self) -> None:
+        for signers, is_bft in [([ORDERER_ADMIN], True), ([user(1, "Admin"), NODE], False)]:
+            history = History(is_bft=True)
+            listed = child(Message(history.orderer()), VALUES, b"Orderers").message(2).all(1)
+            for version, (count, by) in enumerate([(3, [ORDERER_ADMIN]), (4, signers)], 1):
+                consenters = b"".join(encode({1: one}) for one in listed[:count])
+                value = encode({1: version, 2: consenters, 3: "Admins"})
+                proof, genesis = history.extend_orderer(by, entry(VALUES, b"Orderers", value))
+            facts = verify_proof(proof, genesis)
+            self.assertEqual(facts.is_bft, is_bft)
+            expected = proven(proof, genesis) if is_bft else None
+            self.check(proven, [("BFT", (proof, genesis, bytes.fromhex(facts.config_hash), b""), expected)])
 
     def test_change_of_capabilities_needs_verified_signers(self) -> None:
         emptied = entry(VALUES, b"Capabilities", encode({1: 1, 3: "Admins"}))

@@ -80,6 +80,10 @@ impl Args {
                 "get that config block from a source that you trust and pass it to --trusted-config, or ask for a \
                  proof with an earlier --from-config",
             ),
+            ProofError::NotBft => (
+                error.to_string(),
+                "ask for a new proof once the channel is BFT with at least four consenters",
+            ),
             _ => (
                 error.to_string(),
                 "do not rely on this file; ask a member of the channel to run `ordain proof` again",

@@ -4,10 +4,9 @@
 
 use std::sync::{Arc, LazyLock};
 
-use configtx::Bundle;
 use configtx::block_verify::{verify_content, verify_signatures};
-use configtx::chain_verify;
 use configtx::signer::SignerError;
+use configtx::{Bundle, bft, chain_verify};
 use identity::{AnyIdentity, BatchVerifier};
 use protos::envelope::Opened;
 use protos::{BlockNumber, SealedBlock};
@@ -16,6 +15,26 @@ pub use configtx::chain_verify::ChainError as VerifyError;
 
 /// Shared by all streams, so that a key's table is built once.
 static VERIFIER: LazyLock<BatchVerifier> = LazyLock::new(BatchVerifier::default);
+
+/// Returns how many orderers' keys make a block under `config`: a BFT quorum, and otherwise one.
+pub fn keys_for_block(config: &Bundle) -> usize {
+    bft::quorum(signing_consenters(config))
+}
+
+/// Returns how many orderers' keys make a proof under `config`: one, unless it is BFT with at least four consenters.
+pub fn keys_for_proof(config: &Bundle) -> usize {
+    bft::faulty_max(signing_consenters(config)) + 1
+}
+
+/// Under Raft and solo, each node signs alone.
+fn signing_consenters(config: &Bundle) -> usize {
+    let orderer = config.orderer();
+    if orderer.has_signature_quorum() {
+        orderer.consenters.len()
+    } else {
+        1
+    }
+}
 
 /// Returns the member that has signed an envelope for the channel of `config`, or the reason why there is none. Every
 /// reader calls this or `envelope_signers` before it names a signer. Not part of the API.

@@ -35,7 +35,7 @@ const fs = require('node:fs'), { Client, verifyProof } = require('ordain-client'
 
 
 def revocation_list(folder: Path, digest: hashes.HashAlgorithm) -> bytes:
-    """Lists the node and the administrator, and declares SHA-384. With another digest, only the packages apply it."""
+    """Lists the node and the administrator, and declares SHA-384. With another digest, it has no effect."""
     (key_file,), now = folder.glob("crypto/*/*/ca/*_sk"), datetime.now(timezone.utc)
     key = serialization.load_pem_private_key(key_file.read_bytes(), None)
     assert isinstance(key, ec.EllipticCurvePrivateKey)

@@ -58,20 +58,31 @@ impl BlockVerifier {
     }
 
     /// Verifies the leading data blocks by the last one's signatures, and returns their number.
-    pub(super) fn run(&mut self, blocks: &[SealedBlock]) -> usize {
-        match blocks {
-            [first, ..] if !self.ancestry.covers(first.number()) => self.chain.check_run(blocks),
+    pub(super) async fn run(
+        &mut self,
+        blocks: &[SealedBlock],
+        channel: &Arc<Channel>,
+    ) -> Result<usize, NodeError> {
+        let mut after = self.chain.clone();
+        let count = match blocks {
+            [first, ..] if !self.ancestry.covers(first.number()) => after.check_run(blocks),
             _ => 0,
+        };
+        if let Some(last) = blocks[..count].last() {
+            channel.confirm_sole_signature(&self.chain, last).await?;
         }
+        self.chain = after;
+        Ok(count)
     }
 
     /// Verifies the next block. After an error, the same block number is expected again.
     pub(super) async fn next(
         &mut self,
         block: &SealedBlock,
-        channel: &Channel,
+        channel: &Arc<Channel>,
         connection: &Connection,
     ) -> Result<(), NodeError> {
+        channel.confirm_sole_signature(&self.chain, block).await?;
         if !self.ancestry.covers(block.number()) {
             self.chain.check(block)?;
             return Ok(());

@@ -436,7 +436,7 @@ impl Reader {
             return Err(ChainError::from(BlockVerifyError::PreviousHash { number }).into());
         }
         if self.signatures == Signatures::OfLastBlock
-            && let count @ 1.. = check.run(self.received.make_contiguous())
+            && let count @ 1.. = check.run(self.received.make_contiguous(), &self.channel).await?
         {
             return Ok(count);
         }

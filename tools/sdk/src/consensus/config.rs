@@ -118,6 +118,11 @@ impl ChannelConfig {
         }
     }
 
+    /// Returns the header hash of the config block, if the config is verified.
+    pub(super) fn hash(&self) -> Option<&Hash> {
+        self.verified.as_ref().map(|config| config.block.hash())
+    }
+
     /// Returns a sort key that ranks newer configs higher, and breaks ties by the strength of the proof.
     pub(super) fn rank(&self) -> (ConfigSeq, bool) {
         (self.sequence, self.unlinked_migration.is_none())

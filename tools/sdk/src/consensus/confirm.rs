@@ -1,21 +1,25 @@
 //! Decides whether a BFT block after a gap belongs to the channel. Its signatures cannot show that, because the same
 //! consenters may sign for several channels. Only a hash link or the agreement of f + 1 members does.
+//!
+//! A sole consenter can also sign other hash links, even after the channel has gained members. Only agreement counts then.
 
+use std::sync::Arc;
 use std::time::Duration;
 
 use configtx::bft;
 use configtx::chain_verify::ChainVerifier;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
-use protos::BlockNumber;
 use protos::block::Hash;
+use protos::{BlockNumber, SealedBlock};
 use tokio::time::{sleep, timeout};
 
-use super::HEDGE_DELAY;
+use super::{Consensus, HEDGE_DELAY, too_few};
 use crate::Backoff;
 use crate::channel::{Channel, NodeError};
 use crate::connection::Connection;
 use crate::history::{self, HistoryError};
+use crate::verify::keys_for_block;
 
 /// Delays between requests to an orderer that is unreachable or does not have a block yet.
 const HEADER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -23,7 +27,29 @@ const HEADER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration
 /// The number and header hash of a block.
 type BlockId = (BlockNumber, Hash);
 
+fn has_sole_consenter(chain: &ChainVerifier) -> bool {
+    chain.has_signature_quorum() && chain.bundle().is_some_and(|config| keys_for_block(config) == 1)
+}
+
 impl Channel {
+    /// Checks that f + 1 orderers have `block`, if `chain` has a sole BFT consenter and the channel has grown since.
+    pub(crate) async fn confirm_sole_signature(
+        self: &Arc<Self>,
+        chain: &ChainVerifier,
+        block: &SealedBlock,
+    ) -> Result<(), NodeError> {
+        if has_sole_consenter(chain)
+            && let Consensus::Bft {
+                consenters: consenters @ 2..,
+            } = Box::pin(self.certain_consensus()).await?
+            && let needed @ 2.. = self.confirmations_among(consenters)
+        {
+            let agreed = self.agreement((block.number(), *block.hash()), needed).await;
+            agreed.ok_or_else(too_few)??;
+        }
+        Ok(())
+    }
+
     /// Moves `chain` forward to block `last` of the orderer `source`. On error, `chain` is unchanged.
     pub(crate) async fn advance(
         &self,
@@ -49,7 +75,9 @@ impl Channel {
         let mut known = trusted.tip().unwrap_or_default();
         for chain in claimed.into_iter().flatten() {
             let (block, needed) = (chain.tip().unwrap_or_default(), self.confirmations_needed(chain));
-            if needed > 1 && block.0 > known.0.next() {
+            if needed > 1 && has_sole_consenter(trusted) && !has_sole_consenter(chain) {
+                self.agreement(block, needed).await.ok_or_else(too_few)??;
+            } else if needed > 1 && block.0 > known.0.next() {
                 tokio::select! {
                     Some(agreed) = self.agreement(block, needed) => agreed?,
                     linked = Box::pin(self.hash_link(known, block, needed, source)) => linked?,
@@ -60,16 +88,20 @@ impl Channel {
         Ok(())
     }
 
-    /// Returns f + 1, or the number of listed orderers if that is smaller. Under Raft, each orderer is trusted.
+    /// Under Raft, each orderer is trusted.
     fn confirmations_needed(&self, chain: &ChainVerifier) -> usize {
-        let listed = self.distinct_nodes().count();
         chain
             .bundle()
             .filter(|_| chain.has_signature_quorum())
             .map_or(1, |config| {
-                let members = config.orderer().consenters.len().max(listed);
-                (bft::faulty_max(members) + 1).min(listed)
+                self.confirmations_among(config.orderer().consenters.len())
             })
+    }
+
+    /// Returns f + 1, or the number of listed orderers if that is smaller.
+    fn confirmations_among(&self, consenters: usize) -> usize {
+        let listed = self.distinct_nodes().count();
+        (bft::faulty_max(consenters.max(listed)) + 1).min(listed)
     }
 
     /// Waits until `needed` orderers confirm the block, or as many have another one. Returns `None` if too few respond.

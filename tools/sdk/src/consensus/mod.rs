@@ -20,6 +20,7 @@ use tokio::time::{Instant, timeout};
 use crate::channel::{Channel, NodeError};
 use crate::deliver::{Position, Seek};
 use crate::history::Progress;
+use crate::verify::keys_for_proof;
 use checkpoints::Checkpoints;
 pub use checkpoints::SharedHistory;
 use config::ChannelConfig;
@@ -131,7 +132,13 @@ impl Channel {
         let chain = self.verifier_after(self.known_genesis()?).ok()?;
         let bundle = Arc::clone(chain.bundle().filter(|_| chain.has_signature_quorum())?);
         let trust = Trust::from_root(Some(chain));
-        Some(ChannelConfig::new(BlockNumber::GENESIS, Some(&bundle), trust))
+        let mut config = ChannelConfig::new(BlockNumber::GENESIS, Some(&bundle), trust);
+        // The channel may have grown to the listed orderers, and must then not depend on one of them.
+        if keys_for_proof(&bundle) == 1 && self.faulty_max() > 0 {
+            let consenters = self.targets.len();
+            config.consensus = Consensus::Bft { consenters };
+        }
+        Some(config)
     }
 
     /// Returns the consensus type of the latest config, or `None` if too few orderers respond.

@@ -2,7 +2,8 @@
 //!
 //! A member of a channel that has migrated to BFT could hide the migration and forge blocks under a Raft config. A
 //! verified BFT config therefore outranks any number of other responses, and a Raft config is trusted only if more than
-//! f orderers report one.
+//! f orderers report one. A member could likewise hide that a small BFT channel has grown, so more than f orderers must
+//! agree on a BFT config that tolerates no faulty consenter.
 
 use std::cmp::Reverse;
 use std::sync::Arc;
@@ -49,6 +50,13 @@ impl Survey {
         let is_trusted = |config: &ChannelConfig| match config.consensus {
             Consensus::CrashTolerant => {
                 !has_quorum_config && self.configs.len() > bft::faulty_max(self.members())
+            }
+            Consensus::Bft { consenters } if bft::faulty_max(consenters) == 0 => {
+                let equal = self
+                    .configs
+                    .iter()
+                    .filter(|(_, other)| other.hash() == config.hash());
+                equal.count() > bft::faulty_max(self.members())
             }
             Consensus::Bft { .. } if config.unlinked_migration.is_none() => true,
             Consensus::Bft { consenters } => {

@@ -7,7 +7,7 @@ use bytes::Bytes;
 use configtx::block_verify::verify_signatures;
 use configtx::keys::BLOCK_VALIDATION_PATH;
 use configtx::tree::Key;
-use configtx::{Bundle, bft, validator};
+use configtx::{Bundle, validator};
 use identity::{Certificate, Identity};
 use node_api::statement::Statement;
 use prost::Message as _;
@@ -18,12 +18,13 @@ use protos::wire::msp::SerializedIdentity;
 
 use super::format::{ConfigRecord, Signature};
 use super::{ProofError, invalid};
+use crate::verify::keys_for_proof;
 
 /// Distinct orderers whose signatures are sufficient under one config.
 #[derive(Clone)]
 pub(super) struct Witnesses {
     pub(super) orderers: Vec<Arc<Identity>>,
-    pub(super) has_signature_quorum: bool,
+    pub(super) config: Arc<Bundle>,
 }
 
 #[derive(Clone)]
@@ -38,23 +39,27 @@ pub(super) struct VerifiedConfig {
 }
 
 impl Witnesses {
+    pub(super) fn have_signature_quorum(&self) -> bool {
+        self.config.orderer().has_signature_quorum()
+    }
+
     pub(super) fn lack_orderer_role(&self) -> bool {
         let has_role = |orderer: &Arc<Identity>| orderer.has_orderer_ou() == Some(true);
-        !self.has_signature_quorum && !self.orderers.is_empty() && !self.orderers.iter().any(has_role)
+        !self.have_signature_quorum() && !self.orderers.is_empty() && !self.orderers.iter().any(has_role)
     }
 }
 
 impl VerifiedConfig {
     pub(super) fn trusted(record: &ConfigRecord) -> Result<Self, ProofError> {
-        let bundle = Bundle::from_block(&config_block(record)?).map_err(invalid)?;
+        let bundle = Arc::new(Bundle::from_block(&config_block(record)?).map_err(invalid)?);
         Ok(Self {
             number: record.number,
             hash: record.hash(),
             witnesses: Witnesses {
                 orderers: Vec::new(),
-                has_signature_quorum: bundle.orderer().has_signature_quorum(),
+                config: Arc::clone(&bundle),
             },
-            bundle: Arc::new(bundle),
+            bundle,
             may_end_proof: true,
         })
     }
@@ -84,12 +89,7 @@ impl VerifiedConfig {
     }
 
     pub(super) fn statements_needed(&self) -> usize {
-        let consenters = self.bundle.orderer().consenters.len();
-        if self.has_signature_quorum() {
-            bft::faulty_max(consenters) + 1
-        } else {
-            1
-        }
+        keys_for_proof(&self.bundle)
     }
 
     pub(super) fn statement_witnesses(
@@ -180,7 +180,7 @@ impl VerifiedConfig {
         })?;
         Ok(Witnesses {
             orderers,
-            has_signature_quorum: self.has_signature_quorum(),
+            config: Arc::clone(&self.bundle),
         })
     }
 

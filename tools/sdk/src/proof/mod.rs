@@ -54,7 +54,7 @@ pub struct Proven {
     pub data: Bytes,
     /// The orderers that vouch for the position.
     pub orderers: Vec<Signer>,
-    /// Whether more than f members of a BFT channel vouch. Otherwise one orderer's signature was sufficient.
+    /// Whether one orderer's key cannot make such a proof: more than f of at least four BFT consenters vouch.
     pub is_bft: bool,
     /// Number of the last config block in the proof.
     pub config_block: u64,
@@ -132,7 +132,9 @@ pub enum ProofError {
         number: u64,
     },
     /// The proof is valid, but fails [`Proven::require_bft`].
-    #[error("the proof is not vouched for by the members of a BFT channel")]
+    #[error(
+        "one orderer's key is enough to make the proof: its config is not BFT, or has fewer than four consenters"
+    )]
     NotBft,
     /// The proof is valid, but fails [`Proven::require_config`].
     #[error(

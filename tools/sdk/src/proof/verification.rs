@@ -10,7 +10,7 @@ use protos::{TxId, block};
 use super::configs::{VerifiedConfig, Witnesses};
 use super::format::{ConfigRecord, ProofFile, WholeBlock};
 use super::{ProofError, Proven, Signer, invalid};
-use crate::verify::envelope_signer;
+use crate::verify::{envelope_signer, keys_for_proof};
 
 /// Verifies a proof against the header hash of the channel's genesis block, or of a later config block that the proof
 /// contains. The hash must come from a trusted source.
@@ -50,7 +50,7 @@ pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
             .and_then(|time| time.try_into().ok()),
         data: opened.data,
         orderers: orderers.map(|orderer| Signer::new(&orderer.into())).collect(),
-        is_bft: witnesses.has_signature_quorum,
+        is_bft: keys_for_proof(&witnesses.config) > 1,
         config_block: last.number,
         config_hash: last.hash,
         discloses_block: file.whole_block.is_some(),

@@ -1,4 +1,4 @@
-//! Tests that no member can mislead a client about a migration from Raft to BFT.
+//! Tests that no member can mislead a client about a migration from Raft to BFT, or about added consenters.
 
 use super::*;
 
@@ -83,6 +83,40 @@ async fn raft_is_read_with_a_minority_down_or_one_node_listed() {
     }
 }
 
+#[tokio::test]
+async fn former_sole_consenter_cannot_forge_blocks() {
+    let mut members = Members::start(&[Faults::default(); 4]).await;
+    members.raft = members.raft.bft_founded_by(1);
+    let sole = members.raft.clone().with_data(3, "real");
+    let real = sole.with_consenters(4).with_data(2, "real").blocks;
+    let forged = members.raft.clone().with_data(2, "forged");
+    // The later updates give the forged chain the highest sequence.
+    for forged in [
+        forged.clone().with_data(7, "forged"),
+        forged.clone().with_updates(3),
+        forged.with_updates(3).with_consenters(4),
+    ] {
+        members.serve(&forged.blocks, &real);
+        for first in [0, 2, 6] {
+            let client = members.client(4, true, LONG_TIMEOUT).listed_orderers_only();
+            assert_delivers(&client, &real[first..]).await;
+            assert_eq!(client.bft_consenters().await, Some(4));
+        }
+    }
+}
+
+#[tokio::test]
+async fn config_of_three_consenters_from_one_of_four_is_not_trusted() {
+    for founders in [3, 4] {
+        let mut members = Members::start(&[Faults::default(), down(), down(), down()]).await;
+        members.raft = members.raft.bft_founded_by(founders);
+        let outdated = members.raft.clone().with_consenters(2).with_consenters(3).blocks;
+        members.serve(&outdated, &outdated);
+        let client = members.client(4, true, LONG_TIMEOUT);
+        assert_eq!(client.bft_consenters().await, Some(4));
+    }
+}
+
 /// Lets the cached config of all clients expire.
 async fn outlive_cached_config() {
     tokio::time::pause();
@@ -115,6 +149,23 @@ async fn open_stream_detects_hidden_migration() {
     outlive_cached_config().await;
     let real = raft.clone().migrated().with_data(2, "real").blocks;
     members.serve(&raft.with_data(5, "forged").blocks, &real);
+    for expected in &real[4..] {
+        assert_eq!(blocks.next().await.unwrap().unwrap(), *expected);
+    }
+}
+
+#[tokio::test]
+async fn open_stream_detects_hidden_consenters() {
+    let mut members = Members::start(&[Faults::default(); 4]).await;
+    members.raft = members.raft.bft_founded_by(1);
+    let sole = members.raft.clone().with_data(3, "real");
+    members.serve(&sole.blocks, &sole.blocks);
+    let client = members.client(4, true, LONG_TIMEOUT).listed_orderers_only();
+    let mut blocks = client.blocks(3).await.unwrap();
+    assert_eq!(blocks.next().await.unwrap().unwrap(), sole.blocks[3]);
+    outlive_cached_config().await;
+    let real = sole.clone().with_consenters(4).with_data(2, "real").blocks;
+    members.serve(&sole.with_data(3, "forged").blocks, &real);
     for expected in &real[4..] {
         assert_eq!(blocks.next().await.unwrap().unwrap(), *expected);
     }

@@ -7,6 +7,7 @@ use std::sync::Arc;
 use std::sync::atomic::Ordering;
 
 use bytes::Bytes;
+use configtx::Bundle;
 use protos::SealedBlock;
 use protos::block::is_config_block;
 use protos::wire::common::Status;
@@ -22,6 +23,24 @@ use blocks::Source;
 impl From<ProofError> for NodeError {
     fn from(error: ProofError) -> Self {
         Self::Untrusted(error.to_string())
+    }
+}
+
+/// The consensus type of the config whose orderers vouch for a proof.
+enum SignedUnder {
+    /// Raft or solo, which a channel that has migrated must not rely on.
+    Raft,
+    /// BFT, with any number of consenters.
+    Bft,
+}
+
+impl SignedUnder {
+    fn config(config: &Bundle) -> Self {
+        if config.orderer().has_signature_quorum() {
+            Self::Bft
+        } else {
+            Self::Raft
+        }
     }
 }
 
@@ -43,7 +62,7 @@ fn check_size(bytes: u64) -> Result<(), NodeError> {
 
 /// Returns the verified config block with this number, so that no faulty member can choose the start of a proof.
 pub(crate) async fn config_block(client: &Client, number: u64) -> Result<SealedBlock, Error> {
-    if number >= client.height().await? {
+    if number >= client.available_height().await? {
         return Err(refused(Status::NotFound, format!("config block {number} does not exist")).into());
     }
     let is_config = |block: &SealedBlock| block.decode().is_ok_and(|block| is_config_block(&block));
@@ -66,7 +85,7 @@ impl Channel {
             let reason = "block 0 has no proof, because verifiers must trust it".to_owned();
             return Err(refused(Status::BadRequest, reason));
         }
-        let has_signature_quorum = self.certain_consensus().await? != Consensus::CrashTolerant;
+        let consensus = self.certain_consensus().await?;
         let (first, count) = (self.preferred.load(Ordering::Relaxed), self.targets.len());
         let mut failure = None;
         let mut unreachable = NodeError::Temporary(String::new());
@@ -79,11 +98,11 @@ impl Channel {
                 }
             };
             match self.proof_from(&source, start, block, index).await {
-                Ok(proof) if proof.proven.is_bft || !has_signature_quorum => return Ok(proof),
-                Ok(_) => {
+                Ok((_, SignedUnder::Raft)) if consensus != Consensus::CrashTolerant => {
                     unreachable =
                         NodeError::Temporary("no block follows the migration to BFT yet".to_owned());
                 }
+                Ok((proof, _)) => return Ok(proof),
                 // The refusal of an orderer that has pruned the block must not hide the other errors.
                 Err(error) if matches!(failure, None | Some(NodeError::Refused { .. })) => {
                     failure = Some(error);
@@ -100,7 +119,7 @@ impl Channel {
         start: Option<&SealedBlock>,
         block: u64,
         index: usize,
-    ) -> Result<Proof, NodeError> {
+    ) -> Result<(Proof, SignedUnder), NodeError> {
         let sealed = source.block(block).await?;
         let mut entries = blocks::entries(&sealed)?;
         if index >= entries.len() {
@@ -132,6 +151,7 @@ impl Channel {
             entry: entries.remove(index),
             ..ProofFile::default()
         };
+        let mut vouching = &last.bundle;
         if let Some(statements) = self
             .statements(&statement(&file, genesis.hash(), &last), &last)
             .await?
@@ -149,12 +169,15 @@ impl Channel {
             if block <= file.start() {
                 whole.previous_hash = sealed.header().previous_hash.clone();
             }
+            if end == last.number {
+                vouching = &last.witnesses.config;
+            }
             file.whole_block = Some(whole);
         }
         let bytes = file.to_bytes();
         check_size(bytes.len() as u64)?;
         let mut proven = verify(&bytes, start.hash())?;
         proven.genesis_hash = *genesis.hash();
-        Ok(Proof { bytes, proven })
+        Ok((Proof { bytes, proven }, SignedUnder::config(vouching)))
     }
 }

@@ -140,7 +140,7 @@ fn whole_after_later_config() -> ProofFile {
     file
 }
 
-fn whole(blocks: &[SealedBlock], index: usize) -> ProofFile {
+pub(super) fn whole(blocks: &[SealedBlock], index: usize) -> ProofFile {
     let ((mut file, last), tip) = (unsigned(blocks), blocks.last().unwrap());
     let mut whole = WholeBlock {
         data_hashes: data_hashes(&blocks[1..]),

@@ -1,4 +1,5 @@
 mod cases;
+mod keys;
 mod readers;
 mod updates;
 
@@ -53,7 +54,10 @@ fn verdict(name: &str, proof: &[u8]) -> Value {
 }
 
 fn forged() -> impl Iterator<Item = (&'static str, ProofFile, &'static str)> {
-    cases::forged().into_iter().chain(updates::forged())
+    cases::forged()
+        .into_iter()
+        .chain(updates::forged())
+        .chain(keys::forged())
 }
 
 #[test]
@@ -62,7 +66,9 @@ fn stored_vectors_keep_their_verdicts() {
     let forged = forged().map(|(name, file, _)| (name, file));
     let may_add = std::env::var_os("ORDAIN_ADD_VECTORS").is_some();
     let mut verdicts = Vec::new();
-    for (name, file) in cases::valid().into_iter().chain(updates::valid()).chain(forged) {
+    let by_keys = keys::valid().into_iter().map(|(name, file, _)| (name, file));
+    let valid = cases::valid().into_iter().chain(updates::valid()).chain(by_keys);
+    for (name, file) in valid.chain(forged) {
         if may_add && !vector(name).exists() {
             fs::write(vector(name), file.to_bytes()).unwrap();
         }

@@ -108,6 +108,13 @@ async fn proof_from_a_later_config_covers_earlier_and_later_blocks() {
 }
 
 #[tokio::test]
+async fn channel_of_three_consenters_gives_a_proof_that_is_not_bft() {
+    let chain = with(raft(1).bft_founded_by(3), hello());
+    let proof = client(&chain.blocks, None).await.proof(1, 0).await.unwrap();
+    assert!(!proof.proven.is_bft);
+}
+
+#[tokio::test]
 async fn unreachable_orderer_does_not_disclose_the_block() {
     let chain = with(raft(1), hello());
     let (first, second) = (orderer(&chain.blocks).await, orderer(&chain.blocks).await);
