@@ -17,7 +17,7 @@ use crate::consensus::Consensus;
 use crate::discovery::{Discovery, read_certificates};
 use crate::envelope::{EnvelopeSigner, SignedEnvelope};
 use crate::submit::watch::Watch;
-use crate::submit::{Prepared, Submissions, confirmed};
+use crate::submit::{Prepared, Submissions, confirmed, end_height};
 use crate::tls::expiry::ExpiringCertificate;
 use crate::{ConnectionFile, Error, Options, Orderer, Receipt, SharedHistory, Start, Target, Transactions};
 
@@ -164,8 +164,8 @@ impl Client {
         on_disk.is_some_and(|on_disk| on_disk.der() != self.signer.certificate().der())
     }
 
-    /// Reads only from orderers that are currently ordering the channel, and waits while there are none. Use this if
-    /// the application draws conclusions from the *absence* of a transaction.
+    /// Reads only from orderers that are currently ordering the channel, and waits while there are none. To draw
+    /// conclusions from the *absence* of a transaction, read up to [`height`](Self::height).
     ///
     /// By default, orderers that are ordering the channel are only preferred. If there are none, for example because a
     /// majority is down, blocks are read from any orderer, which may lack the newest blocks ([`Blocks::may_be_stale`]).
@@ -296,9 +296,22 @@ impl Client {
         Ok(Some(channel.group.open(consenters, options)))
     }
 
-    /// Returns the channel height reported by one orderer. On a BFT channel, returns a height that a correct orderer
-    /// has reached.
+    /// Returns the number of blocks in the channel. Fails with [`Error::Unavailable`] if the orderers that respond may
+    /// all lack the newest blocks.
     pub async fn height(&self) -> Result<u64, Error> {
+        let channel = self.channel().await;
+        let mut rotation = Rotation::new(&channel, StaleReads::Never);
+        loop {
+            match Box::pin(end_height(&channel, rotation.node())).await {
+                Ok(height) => return Ok(height),
+                Err(error) => rotation.failed(&channel, error).await?,
+            }
+        }
+    }
+
+    /// Returns a height that the channel has reached, which may be out of date. Not part of the API.
+    #[doc(hidden)]
+    pub async fn available_height(&self) -> Result<u64, Error> {
         let channel = self.channel().await;
         let mut trust = None;
         if let Some(consenters) = self.bft_consenters().await {

@@ -1,7 +1,7 @@
 //! An application's position in the chain, as a string or in a crash-safe file.
 
 use std::fmt;
-use std::fs::File;
+use std::fs::{self, File};
 use std::io::{self, Read as _, Seek as _, SeekFrom, Write as _};
 use std::path::{Path, PathBuf};
 
@@ -16,6 +16,10 @@ use crate::repeats::{self, KEPT_MAX, Record, Repeats};
 
 const RECORD_BYTES: u64 = size_of::<Record>() as u64;
 const SEEN_BYTES_MAX: u64 = KEPT_MAX as u64 * RECORD_BYTES;
+/// A cursor that is overwritten keeps this size, which a disk writes atomically.
+const SECTOR_BYTES: usize = 512;
+/// As in Linux.
+const LINKS_MAX: usize = 40;
 
 /// The last transaction that an application has processed.
 #[derive(Clone, Debug, PartialEq, Eq, Serialize, Deserialize)]
@@ -73,15 +77,17 @@ pub struct Cursor {
 }
 
 impl Cursor {
-    /// Reads `path`. If the file does not exist, starts before the first transaction.
+    /// Reads `path`. If the file does not exist, starts before the first transaction. Fails if it cannot be saved.
     pub(crate) fn read(path: &Path) -> Result<Self, Error> {
+        let path = &resolve_links(path).map_err(|error| unsavable(path, &error))?;
         let position = match input::file::read_to_string(path) {
             Ok(text) => Some(input::json::parse(&text).map_err(|error| invalid_cursor(path, &error))?),
             Err(error) if error.kind() == io::ErrorKind::NotFound => None,
             Err(error) => return Err(invalid_cursor(path, &error)),
         };
+        rehearse_save(path).map_err(|error| unsavable(path, &error))?;
         Ok(Self {
-            path: Some(path.to_owned()),
+            path: Some(path.clone()),
             position,
         })
     }
@@ -122,10 +128,9 @@ impl Cursor {
         if let Some(position) = position.filter(|position| self.position.as_ref() != Some(position)) {
             // The window comes first, so that it includes the cursor's position after any crash.
             if let Some(records) = repeats::until(records, &position) {
-                let saved = self.save_window(path, records);
-                saved.map_err(|error| invalid_cursor(&seen_path(path), &error))?;
+                let _ = self.save_window(path, records); // without that file, a stream reads the earlier blocks instead
             }
-            write(path, &position).map_err(|error| invalid_cursor(path, &error))?;
+            write(path, &position).map_err(|error| unsavable(path, &error))?;
             self.position = Some(position);
         }
         Ok(())
@@ -183,12 +188,100 @@ fn invalid_cursor(path: &Path, reason: &dyn fmt::Display) -> Error {
     }
 }
 
+fn unsavable(path: &Path, error: &io::Error) -> Error {
+    invalid_cursor(
+        path,
+        &format!("cannot save it: {error}; use an existing, writable directory"),
+    )
+}
+
+/// Returns the absolute path without symbolic links. The file itself need not exist.
+fn resolve_links(path: &Path) -> io::Result<PathBuf> {
+    let mut path = std::path::absolute(path)?;
+    for _ in 0..=LINKS_MAX {
+        let (folder, name) = path
+            .parent()
+            .zip(path.file_name())
+            .ok_or(io::ErrorKind::IsADirectory)?;
+        let folder = folder.canonicalize()?;
+        match fs::read_link(folder.join(name)) {
+            Ok(target) => path = folder.join(target),
+            Err(_) => return Ok(folder.join(name)),
+        }
+    }
+    Err(io::Error::other("too many levels of symbolic links"))
+}
+
+/// Returns the error that a save would return. Changes no writable cursor, because another process may be using it.
+fn rehearse_save(path: &Path) -> io::Result<()> {
+    let probe = path.with_added_extension(format!("{:08x}", rand::random::<u32>()));
+    match replace(&probe, b"{}") {
+        Err(error) if is_irreplaceable(path, &error) => {}
+        replaced => replaced.and_then(|()| fs::remove_file(probe))?,
+    }
+    match overwrite(path, b"") {
+        Err(error) if error.kind() == io::ErrorKind::NotFound => Ok(()),
+        Err(_) => write_bytes(path, fs::read(path)?),
+        Ok(()) => Ok(()),
+    }
+}
+
 fn write(path: &Path, position: &CursorPosition) -> io::Result<()> {
-    AtomicFile::create(path, ".new", 0o666)?.write(&serde_json::to_vec(position)?)
+    write_bytes(path, serde_json::to_vec(position)?)
+}
+
+/// Durably replaces a cursor. Overwrites one that has hard links or cannot be replaced.
+fn write_bytes(path: &Path, mut content: Vec<u8>) -> io::Result<()> {
+    if !has_hard_links(path) {
+        match replace(path, &content) {
+            Err(error) if is_irreplaceable(path, &error) => {}
+            replaced => return replaced,
+        }
+    }
+    let size = usize::try_from(fs::metadata(path)?.len()).map_err(io::Error::other)?;
+    content.resize(size.max(SECTOR_BYTES).max(content.len()), b' ');
+    overwrite(path, &content)
+}
+
+fn replace(path: &Path, content: &[u8]) -> io::Result<()> {
+    AtomicFile::create(path, ".new", 0o666)?.write(content)
+}
+
+fn overwrite(path: &Path, content: &[u8]) -> io::Result<()> {
+    let mut file = File::options().write(true).open(path)?;
+    file.write_all(content)?;
+    file.sync_all()
+}
+
+#[cfg(unix)]
+fn has_hard_links(path: &Path) -> bool {
+    fs::metadata(path).is_ok_and(|file| std::os::unix::fs::MetadataExt::nlink(&file) > 1)
+}
+
+#[cfg(not(unix))]
+fn has_hard_links(_: &Path) -> bool {
+    false
+}
+
+/// Whether the cursor is mounted, its directory is not writable, or another process has taken the temporary file.
+fn is_irreplaceable(cursor: &Path, error: &io::Error) -> bool {
+    use io::ErrorKind::{
+        AlreadyExists, CrossesDevices, NotFound, PermissionDenied, ReadOnlyFilesystem, ResourceBusy,
+    };
+    let kinds = [
+        ResourceBusy,
+        CrossesDevices,
+        ReadOnlyFilesystem,
+        PermissionDenied,
+        NotFound,
+        AlreadyExists,
+    ];
+    kinds.contains(&error.kind()) && cursor.exists()
 }
 
 fn seen_path(path: &Path) -> PathBuf {
-    path.with_added_extension("seen")
+    let seen = path.with_added_extension("seen");
+    resolve_links(&seen).unwrap_or(seen)
 }
 
 /// Durably appends to a file of records, unless it is full or does not end with the record `last`.
@@ -211,8 +304,6 @@ fn append(path: &Path, last: &Record, records: &[Record]) -> io::Result<bool> {
 
 #[cfg(test)]
 mod tests {
-    use std::fs;
-
     use super::*;
 
     fn position(index: usize) -> CursorPosition {
@@ -329,9 +420,45 @@ mod tests {
     }
 
     #[test]
-    fn missing_directory_is_an_error() {
+    fn missing_directory_is_an_error_on_opening_and_saving() {
         let folder = tempfile::tempdir().unwrap();
-        let mut cursor = Cursor::read(&folder.path().join("none/seen.cursor")).unwrap();
+        let error = Cursor::read(&folder.path().join("none/seen.cursor")).unwrap_err();
+        assert!(error.to_string().contains("cannot save"), "{error}");
+        let mut cursor = Cursor::read(&folder.path().join("cursor")).unwrap();
+        drop(folder);
         assert!(cursor.save(Some(position(1)), &[]).is_err());
+    }
+
+    #[cfg(unix)]
+    #[test]
+    fn saves_through_links_reach_the_shared_file() {
+        let folder = tempfile::tempdir().unwrap();
+        let [shared, symbolic, hard] = ["shared", "symbolic", "hard"].map(|name| folder.path().join(name));
+        let save = |path: &Path, index| {
+            let mut cursor = Cursor::read(path).unwrap();
+            cursor.save(Some(position(index)), &records(11)).unwrap();
+            assert_eq!(Cursor::read(&shared).unwrap().position(), Some(&position(index)));
+        };
+        std::os::unix::fs::symlink("shared", &symbolic).unwrap();
+        save(&symbolic, 1);
+        save(&symbolic, 10);
+        assert!(symbolic.is_symlink() && Cursor::read(&shared).unwrap().window().unwrap().is_some());
+        fs::hard_link(&shared, &hard).unwrap();
+        save(&hard, 2);
+    }
+
+    #[test]
+    fn cursor_that_cannot_be_replaced_is_overwritten() {
+        let folder = tempfile::tempdir().unwrap();
+        let path = folder.path().join("cursor");
+        write(&path, &position(10)).unwrap();
+        for name in ["cursor.new", "cursor.seen.new"] {
+            fs::create_dir(folder.path().join(name)).unwrap();
+        }
+        Cursor::read(&path)
+            .unwrap()
+            .save(Some(position(2)), &records(3))
+            .unwrap();
+        assert_eq!(Cursor::read(&path).unwrap().position(), Some(&position(2)));
     }
 }

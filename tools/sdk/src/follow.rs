@@ -1,6 +1,6 @@
 //! Follows a channel's transactions in order.
 
-use std::iter::Enumerate;
+use std::collections::VecDeque;
 use std::path::Path;
 use std::sync::Arc;
 use std::time::SystemTime;
@@ -8,15 +8,14 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 use protos::{BlockNumber, ChannelId, SealedBlock, TxId};
-use tokio::task::JoinSet;
 
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, OpenedBlock, OpenedEntry, Signatures, Signers};
 use crate::channel::{Channel, StaleReads};
 use crate::cursor::{Cursor, CursorPosition, error_for, no_file};
+use crate::earlier::Filter;
 use crate::proof::Signer;
-use crate::repeats::Repeats;
-use crate::reread::window_before;
+use crate::repeats::{Keys, Repeats};
 
 /// The signers of blocks up to this size are verified together, which occupies the caller's thread for a few milliseconds.
 pub(crate) const BATCH_BYTES_MAX: usize = 256 << 10;
@@ -36,7 +35,7 @@ pub enum Start {
 
 impl Start {
     /// Starts after the last transaction that was [saved](Transactions::save_cursor) in this file, or at the channel's
-    /// first transaction if the file does not exist.
+    /// first transaction if the file does not exist. Fails if the file cannot be saved. Symbolic links are resolved now.
     pub fn from_cursor(path: impl AsRef<Path>) -> Result<Self, Error> {
         Cursor::read(path.as_ref()).map(Self::Cursor)
     }
@@ -79,8 +78,8 @@ pub struct TransactionDetails {
 
 /// A stream that yields each of a channel's transactions once, in order.
 ///
-/// It skips a transaction that repeats one of the previous 200,000. They include the transactions before a position,
-/// which are read again, and before a cursor, which saves them.
+/// It skips a transaction that repeats an earlier one, also one from before its start. Only the previous 200,000 count
+/// for a transaction that was not signed by [`Client`](crate::Client) or by the Python or Node.js package.
 #[derive(Debug)]
 pub struct Transactions {
     channel: ChannelId,
@@ -93,16 +92,14 @@ pub struct Transactions {
     opened: IntoIter<OpenedBlock>,
     /// The current block; `entries` holds its remaining entries.
     block: Option<SealedBlock>,
-    entries: Enumerate<IntoIter<OpenedEntry>>,
+    entries: VecDeque<(usize, OpenedEntry)>,
     /// Number of entries in that block that an earlier run has processed.
     processed: usize,
     /// The block and index of the last delivered transaction.
     last: Option<(SealedBlock, usize)>,
     drops_repeats: bool,
     /// Opened with the first block, if repeats are dropped.
-    window: Option<Repeats>,
-    /// Rebuilds the window in a task, so that a cancelled call loses no progress.
-    reread: JoinSet<Result<Repeats, Error>>,
+    pub(crate) filter: Option<Filter>,
 }
 
 impl Transactions {
@@ -137,11 +134,10 @@ impl Transactions {
             channel: channel.signer.channel().clone(),
             cursor,
             block: None,
-            entries: Enumerate::default(),
+            entries: VecDeque::new(),
             last: None,
             drops_repeats: true,
-            window: None,
-            reread: JoinSet::new(),
+            filter: None,
         })
     }
 
@@ -149,7 +145,7 @@ impl Transactions {
     /// reads no blocks before its position.
     #[must_use]
     pub fn keep_repeats(mut self) -> Self {
-        (self.drops_repeats, self.window) = (false, None);
+        (self.drops_repeats, self.filter) = (false, None);
         self
     }
 
@@ -170,17 +166,19 @@ impl Transactions {
     /// Like [`next`](Self::next), but also returns the transaction's signer and time.
     pub async fn next_with_details(&mut self) -> Result<Option<(Transaction, TransactionDetails)>, Error> {
         loop {
-            while let Some((index, entry)) = self.entries.next() {
-                if let Some(found) = self.read(&entry, index) {
-                    self.last = self.block.clone().map(|block| (block, index));
-                    return Ok(Some(found));
+            while !self.entries.is_empty() {
+                let found = self.read_entry().await?;
+                self.entries.pop_front();
+                if let Some((transaction, _)) = &found {
+                    self.last = self.block.clone().map(|block| (block, transaction.index));
+                    return Ok(found);
                 }
             }
-            if self.drops_repeats && self.window.is_none() && self.opened.len() > 0 {
-                let Some(window) = self.open_window().await? else {
-                    return Ok(None);
-                };
-                self.window = Some(window);
+            if let Some(first) = self.opened.as_slice().first()
+                && self.drops_repeats
+                && self.filter.is_none()
+            {
+                self.filter = Some(self.open_filter(first.block.number().0)?);
             }
             if let Some(block) = self.opened.next() {
                 self.enter(block);
@@ -199,7 +197,7 @@ impl Transactions {
     }
 
     /// Whether newer transactions may exist, because neither the source orderer nor any other is currently ordering the
-    /// channel.
+    /// channel. A BFT member cannot detect that it lags, so only [`Client::height`](crate::Client::height) shows the end.
     pub fn may_be_stale(&self) -> bool {
         self.blocks.may_be_stale()
     }
@@ -219,24 +217,16 @@ impl Transactions {
     /// until the file is synced to disk.
     pub fn save_cursor(&mut self) -> Result<(), Error> {
         let position = self.last_position();
-        let records = self.window.as_ref().map_or(&[][..], Repeats::records);
+        let window = self.filter.as_ref().map(|filter| &filter.window);
+        let records = window
+            .filter(|window| window.is_complete())
+            .map_or(&[][..], Repeats::records);
         self.cursor.as_mut().ok_or_else(no_file)?.save(position, records)
     }
 
-    /// Returns `None` if the runtime is shutting down.
-    async fn open_window(&mut self) -> Result<Option<Repeats>, Error> {
-        let cursor = self.cursor.as_ref();
-        let Some((cursor, position)) = cursor.zip(cursor.and_then(Cursor::position)) else {
-            return Ok(Some(Repeats::default()));
-        };
-        if self.reread.is_empty() {
-            if let Some(saved) = cursor.window()? {
-                return Ok(Some(saved));
-            }
-            let channel = Arc::clone(self.blocks.channel());
-            self.reread.spawn(window_before(channel, position.block));
-        }
-        self.reread.join_next().await.and_then(Result::ok).transpose()
+    fn open_filter(&self, start: u64) -> Result<Filter, Error> {
+        let saved = self.cursor.as_ref().map(Cursor::window).transpose()?;
+        Ok(Filter::new(start, saved.flatten()))
     }
 
     fn enter(&mut self, opened: OpenedBlock) {
@@ -244,19 +234,34 @@ impl Transactions {
         let done = position.filter(|position| position.block == opened.block.number().0);
         self.processed = done.map_or(0, |position| position.index.saturating_add(1));
         self.block = Some(opened.block.clone());
-        self.entries = opened.transactions();
+        self.entries = opened.transactions().collect();
     }
 
-    /// Decodes an entry of the current block, unless it is skipped. Orderers reject any envelope that does not decode.
-    fn read(&mut self, entry: &OpenedEntry, index: usize) -> Option<(Transaction, TransactionDetails)> {
-        let opened = entry.envelope()?;
-        let header = opened.signature_header().ok()?;
+    /// Decodes the next entry, unless it is skipped. Orderers reject any envelope that does not decode.
+    async fn read_entry(&mut self) -> Result<Option<(Transaction, TransactionDetails)>, Error> {
+        let (Some(block), Some(&(index, ref entry))) = (&self.block, self.entries.front()) else {
+            return Ok(None);
+        };
+        let decoded = entry
+            .envelope()
+            .and_then(|opened| Some((opened.signature_header().ok()?, opened)));
+        let Some((header, opened)) = decoded else {
+            return Ok(None);
+        };
         let signer = entry.signer.as_ref().map(Signer::new);
-        let position = CursorPosition::new(&self.channel, self.block.as_ref()?, index);
-        let window = self.window.as_mut();
-        let is_repeat = window.is_some_and(|window| window.is_repeat(&opened, signer.is_some(), &position));
-        if is_repeat || index < self.processed {
-            return None;
+        let position = CursorPosition::new(&self.channel, block, index);
+        let is_processed = index < self.processed;
+        let is_new = match &mut self.filter {
+            Some(filter) => {
+                let keys = Keys::read(&opened, signer.is_some(), position.block);
+                filter
+                    .is_new(self.blocks.channel(), keys, &position, is_processed)
+                    .await?
+            }
+            None => !is_processed,
+        };
+        if !is_new {
+            return Ok(None);
         }
         let transaction = Transaction {
             data: opened.data,
@@ -269,6 +274,6 @@ impl Transactions {
             .channel_header
             .timestamp
             .and_then(|time| time.try_into().ok());
-        Some((transaction, TransactionDetails { signer, time }))
+        Ok(Some((transaction, TransactionDetails { signer, time })))
     }
 }

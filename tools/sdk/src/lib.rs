@@ -56,6 +56,7 @@ mod consensus;
 mod cursor;
 pub mod deliver;
 mod discovery;
+mod earlier;
 pub mod envelope;
 mod error;
 #[cfg(test)]
@@ -64,6 +65,7 @@ mod follow;
 pub mod history;
 mod maintenance;
 pub mod msp_folder;
+mod nonce;
 mod options;
 mod orderer;
 #[cfg(feature = "admin")]

@@ -6,13 +6,14 @@ use protos::envelope::Opened;
 use sha2::{Digest as _, Sha256};
 
 use crate::cursor::CursorPosition;
+use crate::nonce::stated_height;
 
 /// As many transactions as the orderers remember. They take about 25 MB.
 pub(crate) const WINDOW: usize = 200_000;
 /// Old records are deleted in bulk, from memory and from a cursor's file.
 pub(crate) const KEPT_MAX: usize = 2 * WINDOW;
 
-type Digest = [u8; 16];
+pub(crate) type Digest = [u8; 16];
 /// The digest of a transaction, and the digest of its position.
 pub(crate) type Record = [Digest; 2];
 
@@ -37,18 +38,64 @@ pub(crate) fn newest(records: &[Record]) -> &[Record] {
     &records[records.len().saturating_sub(WINDOW)..]
 }
 
-/// The window of a stream: the transactions that it remembers.
+/// Identifies the copies of a transaction.
+#[derive(Clone, Copy, Debug)]
+pub(crate) struct Keys {
+    pub(crate) own: Digest,
+    /// The key that the transaction has with a valid signer.
+    pub(crate) signed: Digest,
+    /// No copy is below this height, according to the nonce.
+    pub(crate) height: Option<u64>,
+}
+
+impl Keys {
+    pub(crate) fn read(envelope: &Opened, is_signed: bool, block: u64) -> Self {
+        let header = envelope.signature_header().unwrap_or_default();
+        // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
+        let nonce = Some(&header.nonce).filter(|nonce| !nonce.is_empty());
+        let nonce = Sha256::digest(nonce.unwrap_or(&envelope.payload));
+        let signed = digest(&[&[1], &nonce, &header.creator]);
+        // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
+        let own = if is_signed {
+            signed
+        } else {
+            digest(&[&[0], &envelope.payload])
+        };
+        let height = stated_height(&header.nonce, block);
+        Self { own, signed, height }
+    }
+
+    /// Whether the transaction repeats one with these own keys.
+    pub(crate) fn are_in(&self, earlier: &HashSet<Digest>) -> bool {
+        earlier.contains(&self.signed) || earlier.contains(&self.own)
+    }
+}
+
+/// The window of a stream: the transactions that it remembers. The default window is not complete.
 #[derive(Debug, Default)]
 pub(crate) struct Repeats {
     keys: HashSet<Digest>,
     records: Vec<Record>,
+    is_complete: bool,
 }
 
 impl Repeats {
     pub(crate) fn new(records: &[Record]) -> Self {
-        let records = newest(records).to_vec();
-        let keys = records.iter().map(|[key, _]| *key).collect();
-        Self { keys, records }
+        let mut window = Self::default();
+        window.complete(records);
+        window
+    }
+
+    /// Adds the records from before the stream.
+    pub(crate) fn complete(&mut self, earlier: &[Record]) {
+        self.records = [newest(earlier), &self.records].concat();
+        self.keys = newest(&self.records).iter().map(|[key, _]| *key).collect();
+        self.is_complete = true;
+    }
+
+    /// False while the window lacks transactions from before its stream. It must then not be saved.
+    pub(crate) fn is_complete(&self) -> bool {
+        self.is_complete
     }
 
     /// Returns the window at `position`, unless `records` lack that position or may have lost the start of its window.
@@ -62,35 +109,25 @@ impl Repeats {
         &self.records
     }
 
-    /// Remembers an envelope, unless it repeats a remembered one.
-    pub(crate) fn is_repeat(
-        &mut self,
-        envelope: &Opened,
-        is_signed: bool,
-        position: &CursorPosition,
-    ) -> bool {
-        let header = envelope.signature_header().unwrap_or_default();
-        // Orderers accept an empty nonce, which must not make all of a signer's transactions the same.
-        let nonce = Some(&header.nonce).filter(|nonce| !nonce.is_empty());
-        let nonce = Sha256::digest(nonce.unwrap_or(&envelope.payload));
-        let signed = digest(&[&[1], &nonce, &header.creator]);
-        // Anyone can copy a creator and a nonce, so a transaction without a valid signer must not claim them.
-        let key = if is_signed {
-            signed
-        } else {
-            digest(&[&[0], &envelope.payload])
-        };
-        if self.keys.contains(&signed) || !self.keys.insert(key) {
-            return true;
+    /// Whether the transaction repeats a remembered one.
+    pub(crate) fn has(&self, keys: &Keys) -> bool {
+        keys.are_in(&self.keys)
+    }
+
+    /// Remembers the transaction, unless it repeats a remembered one.
+    pub(crate) fn add(&mut self, keys: &Keys, position: &CursorPosition) {
+        if self.has(keys) {
+            return;
         }
-        self.records.push([key, position_digest(position)]);
+        self.keys.insert(keys.own);
+        self.records.push([keys.own, position_digest(position)]);
         if let Some(oldest) = self.records.len().checked_sub(WINDOW + 1) {
             self.keys.remove(&self.records[oldest][0]);
+            self.is_complete = true;
         }
         if self.records.len() >= KEPT_MAX {
             self.records.drain(..KEPT_MAX - WINDOW);
         }
-        false
     }
 }
 
@@ -125,7 +162,10 @@ mod tests {
             index: 0,
         };
         let opened = Opened::open(envelope.encode_to_vec().into()).unwrap();
-        window.is_repeat(&opened, is_signed, &position)
+        let keys = Keys::read(&opened, is_signed, position.block);
+        let is_repeat = window.has(&keys);
+        window.add(&keys, &position);
+        is_repeat
     }
 
     #[test]

@@ -82,6 +82,25 @@ async fn receipt_position_matches_followed_transaction() {
 }
 
 #[tokio::test]
+async fn each_way_to_submit_puts_the_height_into_the_nonce() {
+    let (orderer, address) = FakeOrderer::start(Faults::default(), 3, None).await;
+    let client = || client_without_silence_timeout(&[address]);
+    client().submit("a").await.unwrap();
+    client().submit("b").await.unwrap();
+    let saved = client().prepare("c").await.unwrap().to_bytes();
+    let has_height = |bytes: &[u8], height: u64| {
+        let prefix = [b"OTN1", &height.to_be_bytes()[..]].concat();
+        bytes.windows(prefix.len()).any(|part| part == prefix)
+    };
+    assert!(has_height(&saved, 5));
+    client().send("d").await.unwrap();
+    assert_eq!(ordered(&orderer, address).await, ["a", "b", "d"]);
+    for block in &orderer.blocks()[3..] {
+        assert!(has_height(block.bytes(), block.number().0));
+    }
+}
+
+#[tokio::test]
 async fn many_submissions_share_one_stream() {
     let (orderer, address) = FakeOrderer::start(Faults::default(), 1, None).await;
     // A late response would cause another stream to be opened.
@@ -380,7 +399,7 @@ async fn existing_blocks_are_marked_stale_without_consensus() {
         assert_eq!(transaction.data, number.to_string());
     }
     assert!(transactions.may_be_stale());
-    assert_eq!(client.height().await.unwrap(), 3);
+    assert_eq!(client.available_height().await.unwrap(), 3);
     // New blocks arrive as soon as ordering resumes.
     orderer.is_idle.store(false, Ordering::SeqCst);
     submit(address, 1).await;
@@ -446,7 +465,8 @@ async fn without_stale_reads_only_ordering_nodes_are_read() {
     let strict = client.clone().without_stale_reads();
     for outcome in [
         client.submit("a").await.map(drop),
-        strict.height().await.map(drop),
+        client.height().await.map(drop),
+        strict.available_height().await.map(drop),
         strict.follow(Start::Next).await.map(drop),
     ] {
         let error = outcome.unwrap_err();

@@ -127,12 +127,13 @@ impl IdempotentSubmissions {
     }
 
     /// Returns the position of the envelope from `sign`. `saved` is the height of an envelope that may have been sent
-    /// before. Returns `None` if the guarantee is absent and no copy will be ordered.
+    /// before. Otherwise, the first call of `sign` gets a height for the nonce. Returns `None` if the guarantee is absent
+    /// and no copy will be ordered.
     pub(super) async fn submit(
         &self,
         saved: Option<Height>,
         tx_id: impl FnOnce() -> TxId,
-        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        sign: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<Option<Position>, Error> {
         let mut attempt = saved.map(|height| self.new_attempt(1, height, Purpose::Saved));
         let mut current = self;
@@ -206,11 +207,11 @@ impl IdempotentSubmissions {
     async fn search(
         &self,
         attempt: &mut Attempt,
-        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        sign: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
         time_left: &mut Duration,
     ) -> Result<Option<Position>, Error> {
         let started_at = Instant::now();
-        let mut transaction = Prepared::new(sign(HeaderType::Message)?, attempt.height())?;
+        let mut transaction = Prepared::new(sign(HeaderType::Message, None)?, attempt.height())?;
         let end = async {
             if attempt.is_ruled_out() {
                 search::covering_height(&self.channel, attempt.faulty()).await
@@ -230,7 +231,7 @@ impl IdempotentSubmissions {
     /// identity that may not read. The real one must not leave the process before the application has saved it.
     pub(super) async fn height_and_type(
         &self,
-        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        probe: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<(Height, HeaderType), Error> {
         let work = async {
             let _preparing = self.preparing.lock().await;
@@ -255,7 +256,7 @@ impl IdempotentSubmissions {
     async fn learn_height(
         &self,
         faulty: usize,
-        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        probe: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<Height, Error> {
         let mut backoff = TICKS;
         let height = loop {
@@ -276,7 +277,7 @@ impl IdempotentSubmissions {
 
     async fn query_height(
         &self,
-        probe: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        probe: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<Height, Error> {
         let mut attempt = Some(self.new_attempt(1, QUERY, Purpose::Height));
         match self.conclude(&mut attempt, probe).await? {
@@ -291,7 +292,7 @@ impl IdempotentSubmissions {
     async fn conclude_or_move(
         current: &mut &Self,
         attempt: &mut Option<Attempt>,
-        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        sign: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<Conclusion, Error> {
         loop {
             let this = *current;
@@ -315,7 +316,7 @@ impl IdempotentSubmissions {
     async fn conclude(
         &self,
         attempt: &mut Option<Attempt>,
-        sign: impl Fn(HeaderType) -> Result<Bytes, Error>,
+        sign: impl Fn(HeaderType, Option<Height>) -> Result<Bytes, Error>,
     ) -> Result<Conclusion, Error> {
         let _permit = self.window.acquire().await;
         loop {
@@ -333,13 +334,17 @@ impl IdempotentSubmissions {
             let Some(cluster) = self.usable_cluster().await else {
                 return Ok(Conclusion::Unsupported);
             };
+            let mut reached = lock(&self.recent).fresh_height();
+            if attempt.is_none() && reached.is_none() {
+                reached = Box::pin(self.channel.group.reached_height(cluster.consenters)).await;
+            }
             let attempt = attempt.get_or_insert_with(|| {
                 let height = lock(&self.recent).fresh_height().unwrap_or(QUERY);
                 self.new_attempt(cluster.consenters, height, Purpose::New)
             });
             attempt.restart(cluster.consenters);
             let querying = query.filter(|_| attempt.height() == QUERY);
-            let envelope = sign(header_type(cluster.needs_endorser))?;
+            let envelope = sign(header_type(cluster.needs_endorser), reached)?;
             match self.run(attempt, &envelope, querying).await {
                 Conclusion::Rejected { response, .. }
                     if !cluster.needs_endorser

@@ -22,11 +22,11 @@ use std::sync::{Arc, OnceLock};
 use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
-use protos::TxId;
 use protos::envelope::Opened;
 use protos::idempotent::Position;
 use protos::status::{NOT_IDEMPOTENT, ONLY_TRANSACTIONS};
 use protos::wire::common::HeaderType;
+use protos::{Height, TxId};
 use tokio::sync::OnceCell;
 use tokio::time::{sleep, timeout};
 
@@ -34,9 +34,11 @@ use crate::Error;
 use crate::broadcast::{Acknowledge, NONE_ACCEPTED, status_name};
 use crate::channel::Channel;
 use crate::envelope::{Nonce, SignedEnvelope};
-use idempotent::IdempotentSubmissions;
+use crate::nonce;
+use idempotent::{BFT_CONSENTERS_MIN, IdempotentSubmissions};
 use link::{Links, SendOutcome};
 pub use prepared::Prepared;
+pub(crate) use search::end_height;
 use watch::Watch;
 
 /// Delay before sending an unaccepted envelope to the next orderer.
@@ -78,7 +80,8 @@ pub(crate) struct Submissions {
 /// Unsigned data that can be signed with whichever header type the channel orders. The transaction id stays the same.
 struct Draft {
     data: Bytes,
-    nonce: Nonce,
+    /// Chosen with the first signature, so that its height is recent.
+    nonce: OnceLock<Nonce>,
     now: SystemTime,
 }
 
@@ -87,15 +90,40 @@ impl Draft {
         prepared::check_not_saved(&data)?;
         Ok(Self {
             data,
-            nonce: rand::random(),
+            nonce: OnceLock::new(),
             now: SystemTime::now(),
         })
     }
 
-    fn sign(&self, channel: &Channel, kind: HeaderType) -> Result<SignedEnvelope, Error> {
+    fn nonce(&self, reached: Option<Height>) -> Nonce {
+        *self.nonce.get_or_init(|| nonce::new(reached))
+    }
+
+    fn tx_id(&self, channel: &Channel) -> TxId {
+        TxId::compute(&self.nonce(None), channel.signer.creator())
+    }
+
+    /// `reached` is a height that the channel has reached. Only the first signature uses it.
+    fn sign(
+        &self,
+        channel: &Channel,
+        kind: HeaderType,
+        reached: Option<Height>,
+    ) -> Result<SignedEnvelope, Error> {
         Ok(channel
             .signer
-            .try_sign(kind, self.data.clone(), self.nonce, self.now)?)
+            .try_sign(kind, self.data.clone(), self.nonce(reached), self.now)?)
+    }
+
+    /// Signs the first copy for a plain stream.
+    async fn sign_plain(&self, channel: &Channel) -> Result<SignedEnvelope, Error> {
+        let kind = channel.data_type();
+        let consenters = match (kind, channel.known_config()) {
+            (HeaderType::Message, _) => 1,
+            (_, Some(config)) => config.bundle.orderer().consenters.len(),
+            (_, None) => channel.targets.len().max(BFT_CONSENTERS_MIN),
+        };
+        self.sign(channel, kind, channel.group.reached_height(consenters).await)
     }
 }
 
@@ -155,10 +183,10 @@ impl Submissions {
     }
 
     async fn submit_draft(&self, draft: &Draft) -> Result<Option<Receipt>, Error> {
-        let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
-        let sign = |kind| Ok(draft.sign(&self.channel, kind)?.bytes);
-        let position = self.idempotent().submit(None, || tx_id, sign).await?;
-        Ok(position.map(|position| Receipt::new(tx_id, position)))
+        let tx_id = || draft.tx_id(&self.channel);
+        let sign = |kind, reached| Ok(draft.sign(&self.channel, kind, reached)?.bytes);
+        let position = self.idempotent().submit(None, tx_id, sign).await?;
+        Ok(position.map(|position| Receipt::new(tx_id(), position)))
     }
 
     /// Submits an envelope of which no other copy exists. Returns `None` if the orderers lack idempotent submission.
@@ -171,7 +199,7 @@ impl Submissions {
             TxId::compute(&header.nonce, &header.creator)
         };
         self.idempotent()
-            .submit(None, tx_id, |_| Ok(envelope.clone()))
+            .submit(None, tx_id, |_, _| Ok(envelope.clone()))
             .await
     }
 
@@ -183,9 +211,9 @@ impl Submissions {
     pub(crate) async fn prepare(&self, data: Bytes) -> Result<Prepared, Error> {
         let draft = Draft::new(data)?;
         let empty = Draft::new(Bytes::new())?;
-        let probe = |kind| Ok(empty.sign(&self.channel, kind)?.bytes);
+        let probe = |kind, _| Ok(empty.sign(&self.channel, kind, None)?.bytes);
         let (height, kind) = self.idempotent().height_and_type(probe).await?;
-        Prepared::new(draft.sign(&self.channel, kind)?.bytes, height)
+        Prepared::new(draft.sign(&self.channel, kind, Some(height))?.bytes, height)
     }
 
     pub(crate) async fn submit_prepared(&self, prepared: &Prepared) -> Result<Receipt, Error> {
@@ -197,7 +225,7 @@ impl Submissions {
             let found = self.find_plain_copy(prepared.clone()).await;
             found.map_err(|error| unknown(error.to_string()))?
         } else {
-            let sign = |kind| prepared.envelope_for(kind, signer);
+            let sign = |kind, _| prepared.envelope_for(kind, signer);
             self.idempotent()
                 .submit(Some(prepared.height), || tx_id, sign)
                 .await?
@@ -232,12 +260,12 @@ impl Submissions {
         let watch = watch.map_err(|_| Error::Unavailable {
             reason: self.channel.last_error(),
         })??;
-        let first = draft.sign(&self.channel, self.channel.data_type())?;
+        let first = draft.sign_plain(&self.channel).await?;
         let mut progress = Progress::default();
         let work = async {
             match self.commit(watch, &first, &mut progress).await {
                 Err(Error::Refused { reason, .. }) if reason.contains(ONLY_TRANSACTIONS) => {
-                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction)?;
+                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction, None)?;
                     self.commit(watch, &again, &mut progress).await
                 }
                 committed => committed,
@@ -250,21 +278,21 @@ impl Submissions {
     /// Returns once an orderer has accepted the transaction.
     pub(crate) async fn send(&self, data: Bytes) -> Result<TxId, Error> {
         let draft = Draft::new(data)?;
-        let tx_id = TxId::compute(&draft.nonce, self.channel.signer.creator());
         let mut progress = Progress::default();
         let work = async {
             // Opening a stream determines the channel's consensus type.
             drop(self.accepted.current().await);
-            let first = draft.sign(&self.channel, self.channel.data_type())?;
+            let first = Box::pin(draft.sign_plain(&self.channel)).await?;
             match self.send_to_any(&self.accepted, &first, &mut progress).await {
                 Err(Error::Refused { reason, .. }) if reason.contains(ONLY_TRANSACTIONS) => {
-                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction)?;
+                    let again = draft.sign(&self.channel, HeaderType::EndorserTransaction, None)?;
                     self.send_to_any(&self.accepted, &again, &mut progress).await
                 }
                 handed_over => handed_over,
             }
         };
         let outcome = timeout(self.channel.options.patience, work).await;
+        let tx_id = draft.tx_id(&self.channel);
         self.check_accepted(outcome.ok(), progress, tx_id)?;
         Ok(tx_id)
     }

@@ -3,6 +3,7 @@
 use std::sync::Arc;
 use std::time::Duration;
 
+use configtx::bft;
 use protos::idempotent::Position;
 use protos::{BlockNumber, Height};
 use tokio::sync::{Semaphore, watch};
@@ -14,6 +15,7 @@ use super::attempt::overlapping_quorum;
 use crate::Error;
 use crate::blocks::{Blocks, FirstBlock, Signatures};
 use crate::channel::{Channel, NodeError, StaleReads};
+use crate::consensus::Consensus;
 
 /// How long the remaining orderers are awaited once enough have reported their heights.
 const GRACE: Duration = Duration::from_millis(500);
@@ -32,6 +34,44 @@ pub(super) async fn reached_height(channel: &Arc<Channel>, faulty: usize) -> Res
 pub(super) async fn covering_height(channel: &Arc<Channel>, faulty: usize) -> Result<Height, Error> {
     let quorum = overlapping_quorum(channel.distinct_nodes().count(), faulty);
     Ok(Height(heights(channel, quorum).await?[quorum - 1]))
+}
+
+/// Returns the height that includes every committed block (`docs/spec/clients.md`, "The end of a channel"). Without BFT,
+/// the orderer `node` must respond.
+pub(crate) async fn end_height(channel: &Arc<Channel>, node: usize) -> Result<u64, NodeError> {
+    match channel.certain_consensus().await? {
+        Consensus::Bft { consenters } => {
+            // One member could hide that the channel has grown.
+            let witnesses = channel.faulty_max() + 1;
+            agreed_end(consenters, |needed| heights(channel, needed.max(witnesses))).await
+        }
+        Consensus::CrashTolerant => {
+            let own = channel.height(node, false, None).await?;
+            Ok(heights(channel, 1)
+                .await
+                .into_iter()
+                .flatten()
+                .fold(own, u64::max))
+        }
+    }
+}
+
+/// `heights` returns the current heights of at least that many BFT members, in ascending order.
+async fn agreed_end<F>(members: usize, mut heights: impl FnMut(usize) -> F) -> Result<u64, NodeError>
+where
+    F: Future<Output = Result<Vec<u64>, NodeError>>,
+{
+    let (faulty, quorum) = (bft::faulty_max(members), bft::quorum(members));
+    let found = heights(quorum).await?;
+    let end = found[(found.len() - faulty).max(quorum) - 1];
+    // A reader would wait for ever for a block that a faulty member has invented.
+    let confirms = |heights: &[u64]| heights[heights.len() - 1 - faulty] >= end;
+    if confirms(&found) || confirms(&heights(quorum).await?) {
+        return Ok(end);
+    }
+    Err(NodeError::Temporary(format!(
+        "cannot determine the end of the channel: too few orderers confirm the height {end}"
+    )))
 }
 
 /// Returns the heights of at least `needed` orderers that are ordering the channel, in ascending order.
@@ -171,6 +211,33 @@ mod tests {
     use super::*;
     use crate::fake_orderer::connection_file;
     use crate::{Client, Options};
+
+    #[derive(serde::Deserialize)]
+    struct EndCase {
+        name: String,
+        members: usize,
+        heights: Vec<u64>,
+        later: Vec<u64>,
+        end: Option<u64>,
+    }
+
+    #[tokio::test]
+    async fn shared_heights_give_the_expected_end() {
+        let cases = include_str!("../../../../tests/vectors/reading/ends.json");
+        for case in serde_json::from_str::<Vec<EndCase>>(cases).unwrap() {
+            let mut responses = [case.heights, case.later].into_iter();
+            let ask = |needed| {
+                let found = responses.next().filter(|found| found.len() >= needed);
+                std::future::ready(found.ok_or_else(|| too_few(None)))
+            };
+            assert_eq!(
+                agreed_end(case.members, ask).await.ok(),
+                case.end,
+                "{}",
+                case.name
+            );
+        }
+    }
 
     #[tokio::test(start_paused = true)]
     async fn searches_are_bounded_and_time_out_without_progress() {

@@ -318,8 +318,18 @@ async fn height_is_verified_when_too_few_members_respond() {
         let mut forged = members.migrated().with_data(1, "forged").blocks;
         forged[real.len()] = with_two_signatures(&forged[real.len()]);
         members.serve(&forged, &real);
-        assert_eq!(client.height().await.unwrap(), real.len() as u64);
+        assert_eq!(client.available_height().await.unwrap(), real.len() as u64);
     }
+}
+
+#[tokio::test]
+async fn end_is_unknown_while_too_few_members_respond() {
+    let members = Members::start(&[Faults::default(), Faults::default(), down(), down()]).await;
+    let real = members.migrated().blocks;
+    members.serve(&real, &real);
+    let client = members.client(4, true, Duration::from_millis(500));
+    let error = client.listed_orderers_only().height().await.unwrap_err();
+    assert!(matches!(error, Error::Unavailable { .. }), "{error:?}");
 }
 
 #[tokio::test]

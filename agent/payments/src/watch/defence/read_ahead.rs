@@ -39,7 +39,7 @@ pub(super) async fn run(watcher: Watcher, replica: Replica, client: Client, resp
     };
     let mut position = replica.position();
     // Query the height, so that a new or restored agent need not wait until its replica detects the lag.
-    let height = reader.client.height().await.unwrap_or_default();
+    let height = reader.client.available_height().await.unwrap_or_default();
     let is_late = |position: &Position| {
         position.is_behind || position.trouble.is_some() || position.height + FIRST_STEP < height
     };
@@ -70,7 +70,7 @@ struct Reader {
 impl Reader {
     /// Concurrently reads the existing blocks starting at `next` and any new blocks. Returns after an error.
     async fn read_from(&self, next: u64) {
-        let Ok(height) = self.client.height().await else {
+        let Ok(height) = self.client.available_height().await else {
             return;
         };
         let old = async {

@@ -90,6 +90,13 @@ impl Heights {
         envelope
     }
 
+    /// Returns a recent height of the first channel that a correct orderer has reached.
+    pub(super) async fn reached(&self, consenters: usize) -> Option<Height> {
+        let can_outvote =
+            |channel: &&Arc<ChannelHeight>| channel.orderers.len() > 2 * bft::faulty_max(consenters);
+        self.0.first().filter(can_outvote)?.recent(consenters).await
+    }
+
     fn channel_of(&self, envelope: &Bytes) -> Option<&Arc<ChannelHeight>> {
         let name = Opened::open(envelope.clone()).ok()?.channel_header.channel_id;
         self.0.iter().find(|one| one.signer.channel().as_str() == name)

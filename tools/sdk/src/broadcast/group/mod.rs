@@ -127,6 +127,11 @@ impl BroadcastGroup {
         }
     }
 
+    /// Returns a recent height for a nonce. `None` if too few orderers are listed or report one.
+    pub(crate) async fn reached_height(&self, consenters: usize) -> Option<protos::Height> {
+        self.heights.reached(consenters).await
+    }
+
     /// Returns the current connection to the orderer at this index.
     pub(crate) async fn connection(&self, index: usize) -> Result<Connection, ConnectError> {
         self.orderers[index].connection().await
