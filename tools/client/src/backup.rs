@@ -1,27 +1,26 @@
 //! A file with a copy of a channel's blocks, which can be updated at any time.
 //!
-//! The file consists of records (`protos::block_file`). After a crash only the last record may be incomplete; it is
-//! cut off when the copy is opened again. `orderer ledger import` reads the file.
+//! The file consists of records (`protos::block_file`), which `orderer ledger import` reads. It may be the only copy of its
+//! blocks, so opening verifies every block, and nothing is removed unless it is known to be redundant.
 //!
-//! Opening reads all headers and checks their links; the content was verified before it was written. The newest block
-//! is verified again with the newest config in the file, so that the copy is continued from a valid block.
+//! A crash can leave an incomplete last record. A corrupt length makes all later records look like one, so those bytes stay
+//! until the verified next block shows that they are its beginning.
 
 use std::fs::{File, OpenOptions, TryLockError};
-use std::io::{self, BufReader, Read as _, Seek as _, SeekFrom, Write as _};
-use std::os::unix::fs::OpenOptionsExt as _;
+use std::io;
+use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
-use bytes::{Buf as _, Bytes};
+use bytes::Bytes;
 use configtx::block_verify::verify_unlinked;
-use protos::block::{Hash, header_hash};
-use protos::block_file::{self, HEADER_BYTES_MAX, NUMBER_BYTES_MAX};
-use protos::wire::common::BlockHeader;
+use protos::block::Hash;
+use protos::block_file::{self, NUMBER_BYTES_MAX};
+use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
 use sdk::verify::{ChainVerifier, VerifyError};
 
 /// A new copy is readable only by its owner, because the channel's policies decide who may read blocks.
 const FILE_MODE: u32 = 0o600;
-const READ_BYTES: usize = 256 << 10;
 /// Maximum size of a record in bytes.
 const RECORD_BYTES_MAX: u64 = 1 << 30;
 /// Maximum amount of data that a run can leave unsynced. A larger torn tail indicates corruption, not an incomplete
@@ -46,7 +45,11 @@ pub enum CopyError {
         path: PathBuf,
     },
     /// The file is corrupt, or is not a copy.
-    #[error("{} is not a backup file, or is corrupt at byte {offset}: {what}", path.display())]
+    #[error(
+        "{} is not a backup file, or is corrupt at byte {offset}: {what}; next: keep the file, which is unchanged, and \
+         write a new backup to another file",
+        path.display()
+    )]
     Broken {
         /// Path of the copy.
         path: PathBuf,
@@ -54,14 +57,6 @@ pub enum CopyError {
         offset: u64,
         /// Description of the problem.
         what: String,
-    },
-    /// The newest block fails verification.
-    #[error("cannot verify the newest block in {}: {source}", path.display())]
-    Newest {
-        /// Path of the copy.
-        path: PathBuf,
-        /// The verification error.
-        source: VerifyError,
     },
 }
 
@@ -74,22 +69,26 @@ pub struct BlockCopy {
     end: u64,
     newest: Option<SealedBlock>,
     verifier: Option<ChainVerifier>,
-    cut_bytes: u64,
+    /// The bytes after `end`, without trailing zeros.
+    tail: Vec<u8>,
     /// Number of the copy's first block.
     first: BlockNumber,
     /// The channel's config blocks, for a copy that starts after some of them.
     configs: Vec<SealedBlock>,
 }
 
-/// A record's position and header.
-struct Head {
-    header: BlockHeader,
-    offset: u64,
-    len: u64,
+/// What a file contains at the start of a record.
+enum Record {
+    /// A block, and the offset of the next record.
+    Complete(SealedBlock, u64),
+    /// The file ends here, or before the length that the record states.
+    Incomplete,
+    /// Bytes that are not a record.
+    Malformed,
 }
 
 impl BlockCopy {
-    /// Opens or creates the copy at `path`, and truncates an incomplete write.
+    /// Opens or creates the copy at `path`, and verifies its blocks.
     pub fn open(path: &Path) -> Result<Self, CopyError> {
         Self::open_from(path, BlockNumber::GENESIS, Vec::new())
     }
@@ -124,7 +123,7 @@ impl BlockCopy {
             end: 0,
             newest: None,
             verifier: None,
-            cut_bytes: 0,
+            tail: Vec::new(),
             first,
             configs,
         };
@@ -145,12 +144,18 @@ impl BlockCopy {
     }
 
     /// Returns the header hash of a block in the copy.
-    pub fn hash_of(&mut self, number: BlockNumber) -> Result<Option<Hash>, CopyError> {
-        let head = self.read_heads(Some(number))?;
-        let ready = self.file.seek(SeekFrom::Start(self.end));
-        ready.map_err(|source| self.disk(source))?;
-        let head = head.filter(|head| head.header.number == number.0);
-        Ok(head.map(|head| header_hash(&head.header)))
+    pub fn hash_of(&self, number: BlockNumber) -> Result<Option<Hash>, CopyError> {
+        if let Some(newest) = self.newest().filter(|newest| newest.number() == number) {
+            return Ok(Some(*newest.hash()));
+        }
+        let mut offset = 0;
+        while let Record::Complete(block, next) = self.record(offset, self.end)? {
+            if block.number() == number {
+                return Ok(Some(*block.hash()));
+            }
+            offset = next;
+        }
+        Ok(None)
     }
 
     /// Size in bytes.
@@ -158,9 +163,16 @@ impl BlockCopy {
         self.end
     }
 
-    /// Size of the incomplete write that was truncated.
-    pub fn cut_bytes(&self) -> u64 {
-        self.cut_bytes
+    /// Fails if the file ends with bytes that no appended block has replaced. Such a file cannot be restored.
+    pub fn check_complete(&self) -> Result<(), CopyError> {
+        if self.tail.is_empty() {
+            return Ok(());
+        }
+        Err(self.broken(format_args!(
+            "the last {} bytes are not a complete block, and no node has supplied a block {} that begins with them",
+            self.tail.len(),
+            self.next()
+        )))
     }
 
     /// Whether the next block needs the signatures of a BFT quorum, so that no single orderer can forge it.
@@ -177,12 +189,15 @@ impl BlockCopy {
 
     /// Verifies `block` as the next one, and writes it. It is durable after [`sync`](Self::sync).
     pub fn append(&mut self, block: &SealedBlock) -> Result<(), AppendError> {
-        match &mut self.verifier {
-            Some(verifier) => verifier.check(block)?,
-            None => self.verifier = Some(self.verify_first(block)?),
+        let decoded = block.decode().map_err(VerifyError::from)?;
+        self.verify_next(block)?;
+        if !self.tail.is_empty() && is_torn_record(&self.tail, &decoded, block.hash()) {
+            self.file.set_len(self.end)?;
+            self.tail.clear();
         }
-        let record = block_file::record(&block.decode().map_err(VerifyError::from)?);
-        self.file.write_all(&record)?;
+        self.check_complete()?;
+        let record = block_file::record(&decoded);
+        self.file.write_all_at(&record, self.end)?;
         self.end += record.len() as u64;
         self.newest = Some(block.clone());
         Ok(())
@@ -191,6 +206,14 @@ impl BlockCopy {
     /// Makes all appended blocks durable.
     pub fn sync(&self) -> io::Result<()> {
         self.file.sync_data()
+    }
+
+    fn verify_next(&mut self, block: &SealedBlock) -> Result<(), VerifyError> {
+        match &mut self.verifier {
+            Some(verifier) => verifier.check(block)?,
+            None => self.verifier = Some(self.verify_first(block)?),
+        }
+        Ok(())
     }
 
     fn verify_first(&self, block: &SealedBlock) -> Result<ChainVerifier, VerifyError> {
@@ -210,114 +233,69 @@ impl BlockCopy {
     }
 
     fn read(&mut self) -> Result<(), CopyError> {
-        let newest = self.read_heads(None)?;
         let len = self.file.metadata().map_err(|source| self.disk(source))?.len();
-        self.cut_bytes = len - self.end;
-        if self.cut_bytes > 0 && (newest.is_none() || self.cut_bytes > UNFINISHED_BYTES_MAX) {
-            let what = format!("the last {} bytes are not a complete block", self.cut_bytes);
-            return Err(self.broken(self.end, what));
-        }
-        let ready = self
-            .file
-            .set_len(self.end)
-            .and_then(|()| self.file.seek(SeekFrom::Start(self.end)));
-        ready.map_err(|source| self.disk(source))?;
-        let Some(newest) = newest else { return Ok(()) };
-        let block = self.block(&newest)?;
-        let config = block
-            .last_config()
-            .map_err(|error| self.broken(newest.offset, error.to_string()))?;
-        let earlier = self
-            .config_before_first()
-            .filter(|block| block.number() == config)
-            .cloned();
-        let config = match (earlier, self.read_heads(Some(config))?) {
-            (Some(earlier), _) => earlier,
-            (None, Some(head)) if head.header.number == config.0 => self.block(&head)?,
-            _ => {
-                return Err(self.broken(
-                    newest.offset,
-                    format!("block {config}, the newest config block, is missing"),
-                ));
-            }
-        };
-        let verifier = start_after(&block, &config).map_err(|source| CopyError::Newest {
-            path: self.path.clone(),
-            source,
-        })?;
-        self.verifier = Some(verifier);
-        self.newest = Some(block);
-        let ready = self.file.seek(SeekFrom::Start(self.end));
-        ready.map(drop).map_err(|source| self.disk(source))
-    }
-
-    /// Reads records up to block `wanted` or to the end, and returns the last record read. If `wanted` is `None`, also
-    /// updates `end`.
-    fn read_heads(&mut self, wanted: Option<BlockNumber>) -> Result<Option<Head>, CopyError> {
-        let len = self.file.metadata().map_err(|source| self.disk(source))?.len();
-        let mut input = BufReader::with_capacity(READ_BYTES, &self.file);
-        input.rewind().map_err(|source| self.disk(source))?;
-        let (mut offset, mut last) = (0, None::<Head>);
-        loop {
-            let head = match read_head(&mut input, offset, len) {
-                Ok(Some(head)) => head,
-                Ok(None) => break,
-                Err(HeadFault::Disk(source)) => return Err(self.disk(source)),
-                // After a power failure a file may end in zeros.
-                Err(HeadFault::NoRecord) if self.is_zero_from(offset, len)? => break,
-                Err(HeadFault::NoRecord) => {
-                    return Err(self.broken(offset, "the file contains no blocks".to_owned()));
-                }
+        let last = loop {
+            let (block, next) = match self.record(self.end, len)? {
+                Record::Complete(block, next) => (block, next),
+                last => break last,
             };
-            if let Err(what) = follows(last.as_ref(), self.first, &head.header) {
-                return Err(self.broken(offset, what));
+            if block.number() != self.next() {
+                let (expected, found) = (self.next(), block.number());
+                return Err(self.broken(format_args!("expected block {expected}, found block {found}")));
             }
-            offset += head.len;
-            let found = wanted.is_some_and(|wanted| head.header.number == wanted.0);
-            last = Some(head);
-            if found {
-                return Ok(last);
-            }
+            self.verify_next(&block).map_err(|error| self.broken(error))?;
+            (self.end, self.newest) = (next, Some(block));
+        };
+        if self.end < len {
+            self.read_tail(&last, len - self.end)?;
         }
-        if wanted.is_none() {
-            self.end = offset;
-        }
-        Ok(last)
+        Ok(())
     }
 
-    fn is_zero_from(&self, offset: u64, len: u64) -> Result<bool, CopyError> {
-        use std::os::unix::fs::FileExt as _;
-        let mut bytes = vec![0; READ_BYTES];
-        let mut at = offset;
-        while at < len {
-            let count = self
-                .file
-                .read_at(&mut bytes, at)
-                .map_err(|source| self.disk(source))?;
-            if count == 0 || bytes[..count].iter().any(|byte| *byte != 0) {
-                return Ok(false);
-            }
-            at += count as u64;
+    /// Reads the `len` bytes after the last block. After a power failure a file may end in zeros, which hold no data.
+    fn read_tail(&mut self, last: &Record, len: u64) -> Result<(), CopyError> {
+        let corrupt = || self.broken(format_args!("the last {len} bytes do not begin with a block"));
+        if self.newest.is_none() || len > UNFINISHED_BYTES_MAX {
+            return Err(corrupt());
         }
-        Ok(true)
+        let mut tail = self.read_at(self.end, len)?;
+        tail.truncate(
+            tail.iter()
+                .rposition(|byte| *byte != 0)
+                .map_or(0, |last| last + 1),
+        );
+        if tail.is_empty() {
+            return self.file.set_len(self.end).map_err(|source| self.disk(source));
+        }
+        if let Record::Malformed = last {
+            return Err(corrupt());
+        }
+        self.tail = tail;
+        Ok(())
     }
 
-    /// Reads the block stored in a complete record.
-    fn block(&self, head: &Head) -> Result<SealedBlock, CopyError> {
-        use std::os::unix::fs::FileExt as _;
-        let mut bytes = vec![0; usize::try_from(head.len).unwrap_or_default()];
-        self.file
-            .read_exact_at(&mut bytes, head.offset)
-            .map_err(|source| self.disk(source))?;
-        let mut bytes = Bytes::from(bytes);
-        let block = block_file::number(&mut bytes).and_then(|_| block_file::read(bytes));
+    /// Reads the record at `offset` from the first `len` bytes of the file.
+    fn record(&self, offset: u64, len: u64) -> Result<Record, CopyError> {
+        let prefix = self.read_at(offset, (len - offset).min(NUMBER_BYTES_MAX as u64))?;
+        let mut rest = &prefix[..];
+        let size = match block_file::number(&mut rest) {
+            Some(size @ ..=RECORD_BYTES_MAX) => size,
+            None if prefix.len() < NUMBER_BYTES_MAX => return Ok(Record::Incomplete),
+            _ => return Ok(Record::Malformed),
+        };
+        let start = offset + (prefix.len() - rest.len()) as u64;
+        if start + size > len {
+            return Ok(Record::Incomplete);
+        }
+        let block = block_file::read(self.read_at(start, size)?.into());
         let block = block.and_then(|block| SealedBlock::seal(&block).ok());
-        block.ok_or_else(|| {
-            self.broken(
-                head.offset,
-                "the record length does not match the total size of its fields".to_owned(),
-            )
-        })
+        Ok(block.map_or(Record::Malformed, |block| Record::Complete(block, start + size)))
+    }
+
+    fn read_at(&self, offset: u64, len: u64) -> Result<Vec<u8>, CopyError> {
+        let mut bytes = vec![0; usize::try_from(len).unwrap_or_default()];
+        let read = self.file.read_exact_at(&mut bytes, offset);
+        read.map(|()| bytes).map_err(|source| self.disk(source))
     }
 
     fn disk(&self, source: io::Error) -> CopyError {
@@ -325,9 +303,13 @@ impl BlockCopy {
         CopyError::Disk { path, source }
     }
 
-    fn broken(&self, offset: u64, what: String) -> CopyError {
-        let path = self.path.clone();
-        CopyError::Broken { path, offset, what }
+    /// Reports corruption after the last valid block.
+    fn broken(&self, what: impl std::fmt::Display) -> CopyError {
+        CopyError::Broken {
+            path: self.path.clone(),
+            offset: self.end,
+            what: what.to_string(),
+        }
     }
 }
 
@@ -340,68 +322,24 @@ pub enum AppendError {
     /// The block cannot be written.
     #[error("cannot write the backup file: {0}")]
     Disk(#[from] io::Error),
+    /// The file ends with bytes that are not the beginning of the block.
+    #[error(transparent)]
+    Tail(#[from] CopyError),
 }
 
-enum HeadFault {
-    Disk(io::Error),
-    NoRecord,
-}
-
-impl From<io::Error> for HeadFault {
-    fn from(error: io::Error) -> Self {
-        Self::Disk(error)
-    }
-}
-
-/// Reads the record at `offset`, the position of `input`, and advances to the next record. Returns `None` at the end of
-/// the file, or if the record is incomplete.
-fn read_head(input: &mut BufReader<&File>, offset: u64, file_len: u64) -> Result<Option<Head>, HeadFault> {
-    let left = file_len - offset;
-    let mut start = [0; NUMBER_BYTES_MAX + HEADER_BYTES_MAX];
-    let count = start.len().min(usize::try_from(left).unwrap_or(usize::MAX));
-    input.read_exact(&mut start[..count])?;
-    let mut bytes = Bytes::copy_from_slice(&start[..count]);
-    let Some(len) = block_file::number(&mut bytes) else {
-        return if count < NUMBER_BYTES_MAX {
-            Ok(None)
-        } else {
-            Err(HeadFault::NoRecord)
-        };
-    };
-    let prefix = (count - bytes.remaining()) as u64;
-    if len > RECORD_BYTES_MAX {
-        return Err(HeadFault::NoRecord);
-    }
-    if prefix + len > left {
-        return Ok(None);
-    }
-    let header = block_file::header(&mut bytes).ok_or(HeadFault::NoRecord)?;
-    let parsed = (count - bytes.remaining()) as u64;
-    if parsed > prefix + len {
-        return Err(HeadFault::NoRecord);
-    }
-    let behind = i64::try_from(prefix + len).ok().zip(i64::try_from(count).ok());
-    let (whole, read) = behind.ok_or(HeadFault::NoRecord)?;
-    input.seek_relative(whole - read)?;
-    Ok(Some(Head {
-        header,
-        offset,
-        len: prefix + len,
-    }))
-}
-
-/// Checks that `header` belongs to the next block.
-fn follows(last: Option<&Head>, first: BlockNumber, header: &BlockHeader) -> Result<(), String> {
-    let due = last.map_or(first.0, |last| last.header.number + 1);
-    if header.number != due {
-        return Err(format!("expected block {due}, found block {}", header.number));
-    }
-    match last {
-        Some(last) if header.previous_hash[..] != header_hash(&last.header) => Err(format!(
-            "the previous hash of block {due} does not match the preceding block"
-        )),
-        _ => Ok(()),
-    }
+/// Whether `tail` holds nothing but a part of `block`. Nodes store different metadata, so only the header and the data must
+/// match. A following record would contain the block's `hash`.
+fn is_torn_record(mut tail: &[u8], block: &Block, hash: &Hash) -> bool {
+    let mut expected = Bytes::from(block_file::record(&Block {
+        metadata: None,
+        ..block.clone()
+    }));
+    // Skip the lengths of both records, and the count of the metadata slots.
+    block_file::number(&mut tail);
+    block_file::number(&mut expected);
+    expected.truncate(expected.len() - 1);
+    let (content, metadata) = tail.split_at(tail.len().min(expected.len()));
+    expected.starts_with(content) && !metadata.windows(hash.len()).any(|bytes| bytes == hash)
 }
 
 /// Verifies `block` under the trusted `config`, and returns the verifier of the later blocks.
@@ -461,7 +399,8 @@ mod tests {
         let chain = chain();
         let world = World::with_blocks(&chain[..2]);
         let mut copy = world.open().unwrap();
-        assert_eq!((copy.next(), copy.cut_bytes()), (BlockNumber(2), 0));
+        assert_eq!(copy.next(), BlockNumber(2));
+        copy.check_complete().unwrap();
         assert_eq!(copy.newest(), Some(&chain[1]));
         assert_eq!(copy.hash_of(BlockNumber(0)).unwrap(), Some(*chain[0].hash()));
         assert_eq!(copy.hash_of(BlockNumber(2)).unwrap(), None);
@@ -475,7 +414,7 @@ mod tests {
     }
 
     #[test]
-    fn torn_tail_is_truncated_at_any_length() {
+    fn torn_tail_is_replaced_only_by_its_block() {
         let chain = chain();
         let two = World::with_blocks(&chain[..2]).bytes().len();
         let world = World::with_blocks(&chain[..3]);
@@ -484,10 +423,67 @@ mod tests {
         for len in (two..whole.len()).step_by(97) {
             fs::write(world.path(), &whole[..len]).unwrap();
             let mut copy = world.open().unwrap();
-            assert_eq!((copy.next().0, copy.cut_bytes()), (2, (len - two) as u64));
+            assert_eq!((copy.next().0, world.bytes().len()), (2, len));
+            assert_eq!(copy.check_complete().is_ok(), len == two);
             copy.append(&chain[2]).unwrap();
+            copy.check_complete().unwrap();
             drop(copy);
             assert_eq!(world.bytes(), whole, "{len} bytes");
+        }
+    }
+
+    #[test]
+    fn torn_tail_is_replaced_by_a_copy_with_other_metadata() {
+        let chain = chain();
+        let world = World::with_blocks(&chain[..2]);
+        let mut other = chain[2].decode().unwrap();
+        other
+            .metadata
+            .as_mut()
+            .unwrap()
+            .metadata
+            .push(vec![7; 200].into());
+        let record = block_file::record(&other);
+        fs::write(
+            world.path(),
+            [&world.bytes(), &record[..record.len() - 1]].concat(),
+        )
+        .unwrap();
+        world.open().unwrap().append(&chain[2]).unwrap();
+        assert_eq!(world.bytes(), World::with_blocks(&chain[..3]).bytes());
+    }
+
+    #[test]
+    fn corrupt_length_never_removes_later_blocks() {
+        let chain = chain();
+        let world = World::with_blocks(&chain[..1]);
+        let [corrupt, next] = [1, 2].map(|number| block_file::record(&chain[number].decode().unwrap()));
+        let mut content = &corrupt[..];
+        block_file::number(&mut content);
+        // The length is 2 MiB. In the second case, the damage also covers the block's header.
+        for content in [content, &[0xaa; 300]] {
+            let damaged = World::with_blocks(&[]);
+            let bytes = [&world.bytes()[..], &[0xff, 0xff, 0x7f], content, &next].concat();
+            fs::write(damaged.path(), &bytes).unwrap();
+            let mut copy = damaged.open().unwrap();
+            copy.check_complete().unwrap_err();
+            std::assert_matches!(copy.append(&chain[1]), Err(AppendError::Tail(_)));
+            assert_eq!(damaged.bytes(), bytes);
+        }
+    }
+
+    #[test]
+    fn modified_data_or_signature_of_an_old_block_is_detected_on_open() {
+        let chain = chain();
+        let world = World::with_blocks(&chain[..3]);
+        let (whole, old) = (world.bytes(), chain[1].decode().unwrap());
+        for part in [&old.data.unwrap().data[0], &old.metadata.unwrap().metadata[0]] {
+            let start = whole.windows(part.len()).position(|bytes| bytes == part).unwrap();
+            let mut bytes = whole.clone();
+            bytes[start + part.len() - 1] ^= 1;
+            fs::write(world.path(), &bytes).unwrap();
+            std::assert_matches!(world.open(), Err(CopyError::Broken { .. }));
+            assert_eq!(world.bytes(), bytes);
         }
     }
 
@@ -529,7 +525,7 @@ mod tests {
         let world = World::with_blocks(&chain()[..2]);
         let whole = world.bytes();
         fs::write(world.path(), [&whole[..], &[0; 5000]].concat()).unwrap();
-        assert_eq!(world.open().unwrap().cut_bytes(), 5000);
+        world.open().unwrap().check_complete().unwrap();
         assert_eq!(world.bytes(), whole);
         for other in [&b"\xff"[..], b"text", &[0; 100]] {
             fs::write(world.path(), other).unwrap();

@@ -113,6 +113,54 @@ async fn invalid_block_is_read_from_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn several_blocks_are_not_saved_to_one_file() {
+    let network = Network::start().await;
+    let (blocks, folder) = (
+        network.raft.clone().with_data(3, "real").blocks,
+        network.folder.path(),
+    );
+    network.serve(&blocks, &blocks);
+    for range in ["--from 1 --to 2", "--from newest --follow"] {
+        let output = ordain(
+            folder,
+            &format!("deliver -c connection.json {range} --save one.block"),
+        );
+        assert!(
+            stderr(&output).contains("cannot save several blocks"),
+            "{output:?}"
+        );
+        assert!(!output.status.success() && !folder.join("one.block").exists());
+    }
+    succeed(
+        folder,
+        "deliver -c connection.json --from 2 --to 2 --save one.block",
+    );
+    assert_eq!(fs::read(folder.join("one.block")).unwrap(), blocks[2].bytes()[..]);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_with_a_torn_tail_succeeds_only_once_it_is_complete() {
+    let network = Network::start().await;
+    let (blocks, folder) = (
+        network.raft.clone().with_data(3, "real").blocks,
+        network.folder.path(),
+    );
+    let (backup, file) = (
+        "backup -c connection.json -o all.blocks",
+        folder.join("all.blocks"),
+    );
+    network.serve(&blocks, &blocks);
+    succeed(folder, backup);
+    let whole = fs::read(&file).unwrap();
+    let torn = &whole[..whole.len() - 20];
+    fs::write(&file, torn).unwrap();
+    assert_eq!(ordain(folder, &format!("{backup} --to 1")).status.code(), Some(1));
+    assert_eq!(fs::read(&file).unwrap(), torn);
+    succeed(folder, backup);
+    assert_eq!(fs::read(&file).unwrap(), whole);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn blocks_are_printed_only_up_to_a_valid_signature() {
     let network = Network::start().await;
     let real = network.raft.clone().with_data(7, "real").blocks;

@@ -29,8 +29,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
 
 /// Back up a channel's blocks to a file, while the nodes are running.
 ///
-/// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Resumes an
-/// existing backup after its newest block, and removes any incomplete block left by an interrupted run. Each run may
+/// Verifies each block's link, data hash and signatures against the channel's configs before writing it. Verifies
+/// all of an existing backup, resumes after its newest block, and completes a block left by an interrupted run. Each run may
 /// use a different node; a node is rejected if the newest block that it shares with the backup differs. `orderer ledger
 /// import` loads the backup into a node's data directory. The file uses Fabric's block file format.
 ///
@@ -46,8 +46,8 @@ const BAR: &str = "blocks {wide_bar} {human_pos}/{human_len} {elapsed} {eta}";
       -o other.blocks --json
 
 Exit status: 0 if the backup is complete; 1 if the node rejects the request, a block fails verification, or the file \
-cannot be written; 4 if newer blocks may be missing, because no node is ordering the channel. In each case, the blocks in \
-the file are valid.")]
+is corrupt or cannot be written; 4 if newer blocks may be missing, because no node is ordering the channel. No block is ever \
+removed from the file.")]
 pub(super) struct Args {
     /// Backup file; created if it does not exist.
     #[arg(short, long, value_name = "FILE")]
@@ -96,17 +96,12 @@ impl Args {
             let configs = on_any_node(&nodes.source, configs).await?;
             BlockCopy::open_from(&self.output, BlockNumber(self.from), configs)?
         };
-        if copy.cut_bytes() > 0 {
-            cli::note!(
-                "removed {} bytes of an incomplete block from an earlier run",
-                copy.cut_bytes()
-            );
-        }
         let reached = choose(&nodes.source).await?.confirm(&nodes.source, &file).await;
         let newest = nodes.one(Position::Newest).await?;
-        nodes.check_same(&mut copy, &newest).await?;
+        nodes.check_same(&copy, &newest).await?;
         let last = self.to.map_or(newest.number(), BlockNumber).min(newest.number());
         let added = nodes.copy(&mut copy, last, genesis.as_ref()).await?;
+        copy.check_complete()?;
         let Some(newest) = copy.newest() else {
             return Err(Failure::new(format!(
                 "there are no blocks in the range {} to {last}",
@@ -203,7 +198,7 @@ impl Nodes {
     }
 
     /// Checks that the newest common block is the same in the copy and on the node.
-    async fn check_same(&self, copy: &mut BlockCopy, newest: &SealedBlock) -> Result<(), Failure> {
+    async fn check_same(&self, copy: &BlockCopy, newest: &SealedBlock) -> Result<(), Failure> {
         let Some(tip) = copy.newest().map(SealedBlock::number) else {
             return Ok(());
         };

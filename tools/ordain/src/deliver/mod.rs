@@ -66,8 +66,8 @@ pub(super) struct Args {
     /// Equivalent to --format json.
     #[arg(long, conflicts_with = "format")]
     json: bool,
-    /// Also save the raw blocks to this file. If the name contains {}, it is replaced with the block number and each
-    /// block is saved separately.
+    /// Also save the raw blocks to this file. For several blocks the name must contain {}, which is replaced with
+    /// each block's number.
     #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
     /// Skip verification.
@@ -156,6 +156,7 @@ impl Args {
                 .await?)
         };
         let (first, last) = wait.until(&response, on_any_node(&nodes, range)).await??;
+        self.check_save(first, last)?;
         if !self.no_verify && first != BlockNumber::GENESIS {
             // The source would wait for unreachable nodes before it reports a missing block.
             let find = async |index| block_before(&node_at(index).await?, first).await;
@@ -213,6 +214,17 @@ impl Args {
             (From::Number(from), EndBlock::Number(to)) if from > to => Err(Failure::usage(format!(
                 "invalid block range: --from {from} is greater than --to {to}"
             ))),
+            _ => Ok(()),
+        }
+    }
+
+    /// A file holds one block, so each further block would replace the previous one.
+    fn check_save(&self, first: BlockNumber, last: Option<BlockNumber>) -> Result<(), Failure> {
+        match &self.save {
+            Some(path) if last != Some(first) && !path.to_string_lossy().contains("{}") => Err(Failure::new(
+                format!("cannot save several blocks to the one file {}", path.display()),
+            )
+            .hint("put {} in the name for the block number, or use ordain backup for one file")),
             _ => Ok(()),
         }
     }
