@@ -261,15 +261,15 @@ mod tests {
         );
     }
 
-    /// Each key has the wire type of a 64-bit number, and fewer than eight bytes follow the last one.
+    /// Each key has the wire type of a 64-bit number, and skipping eight bytes leaves no valid field.
     #[test]
     fn map_entry_that_go_cannot_skip_is_length_delimited() {
         let capabilities = decode::<Capabilities>(Bytes::from_static(&[0x09, 3, 0x0a, 1, b'a'])).unwrap();
         assert!(capabilities.capabilities.keys().eq(["a"]));
-        // write_set { groups { key: "g", value { values { key: "v" } } } }
-        let update = [0x1a, 12, 0x11, 10, 0x0a, 1, b'g', 0x12, 5, 0x19, 3, 0x0a, 1, b'v'];
+        // write_set { groups { key: "gg", value { values { key: "v" } } } }
+        let update = *b"\x1a\x0d\x11\x0b\x0a\x02gg\x12\x05\x19\x03\x0a\x01v";
         let written = decode::<ConfigUpdate>(update.to_vec().into()).unwrap().write_set;
-        assert!(written.unwrap().groups["g"].values.keys().eq(["v"]));
+        assert!(written.unwrap().groups["gg"].values.keys().eq(["v"]));
     }
 
     #[test]
