@@ -9,6 +9,7 @@ use prost::Message as _;
 use protos::SealedBlock;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignature, SignatureHeader};
+use sdk::verify::keys_for_block;
 use serde::Serialize;
 use transaction_index::BlockSummary;
 
@@ -152,6 +153,9 @@ async fn check_signatures(app: &App, sealed: &SealedBlock, block: &Block, (at, c
         return Check::fails(sentence(error));
     }
     match app.source.confirm(sealed).await {
+        Ok(()) if keys_for_block(config) == 1 => Check::passes(format!(
+            "Signatures satisfy the policy of config block {at}. One orderer's key is enough to sign such a block."
+        )),
         Ok(()) => Check::passes(format!("Signatures satisfy the policy of config block {at}.")),
         Err(error) => Check::fails(sentence(error)),
     }

@@ -68,7 +68,7 @@ export function Rows({ label, count, rowHeight, row, rowKey, onSeen, onScroll }:
     <List
       aria-label={label}
       className="rows"
-      style={{ flexGrow: 0 }}
+      style={{ flexGrow: 0, maxHeight: 'var(--list-height-max, 100%)' }}
       listRef={setHandle}
       rowCount={count}
       rowHeight={rowHeight}

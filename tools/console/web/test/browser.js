@@ -7,7 +7,7 @@ import { chromium } from 'playwright-core';
 import { firefox } from 'playwright-for-firefox-esr';
 
 /** The browser's command: `chromium` or `firefox-esr`. */
-export const BROWSER = process.env.CONSOLE_BROWSER ?? 'chromium';
+const BROWSER = process.env.CONSOLE_BROWSER ?? 'chromium';
 
 const RESULTS = process.env.PICTURES ?? new URL('../../../../target/console', import.meta.url).pathname;
 const PICTURES = join(RESULTS, BROWSER);
@@ -52,13 +52,11 @@ export async function openWindow(browser, options) {
   page.setDefaultTimeout(20_000);
   /** @type {string[]} */
   const errors = [];
-  page.on('pageerror', error => errors.push(String(error)));
+  page.on('pageerror', error => String(error).includes(SCREENSHOT_STYLE) || errors.push(String(error)));
   page.on('console', message => {
     // The page itself displays API errors.
     const isRefusal = /\/api\/|token=old/.test(message.location().url);
-    const isScreenshot = message.text().includes(SCREENSHOT_STYLE);
-    if (message.type() === 'error' && !isRefusal && !isScreenshot)
-      errors.push(`${message.text()} (${message.location().url})`);
+    if (message.type() === 'error' && !isRefusal) errors.push(`${message.text()} (${message.location().url})`);
   });
   return {
     page,

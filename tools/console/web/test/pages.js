@@ -33,7 +33,7 @@ for (const [look, window] of Object.entries(LOOKS)) {
         await page.getByRole('main').getByText(content).first().waitFor();
         await picture(`${name}-${look}`);
         await assertAccessible();
-        const overflow = await page.evaluate(() => document.body.scrollWidth - innerWidth);
+        const overflow = await page.evaluate(() => document.body.scrollWidth - document.documentElement.clientWidth);
         assert.equal(overflow, 0, `${name} is wider than the window`);
         for (const list of await page.locator('.rows').all()) {
           assert.ok((await list.evaluate(list => list.clientHeight)) >= 52, `${name} has no space for a row`);
@@ -175,15 +175,20 @@ test('a proof reports its failure, and asks before it discloses the block', () =
       'ordain-discloses-block': 'true',
     };
     await page.route('**/proof', route => route.fulfill({ headers, body: 'proof' }));
-    let downloads = 0;
-    page.on('download', () => downloads++);
+    // Playwright reports no download of a blob in Firefox. cluster.js checks the saved file.
+    const downloads = await page.evaluateHandle(() => {
+      /** @type {string[]} */
+      const names = [];
+      HTMLAnchorElement.prototype.click = function () {
+        names.push(this.download);
+      };
+      return names;
+    });
     await Promise.all([page.waitForEvent('dialog').then(dialog => dialog.dismiss()), button.click()]);
     page.once('dialog', dialog => dialog.accept());
-    const download = page.waitForEvent('download');
     await button.click();
-    assert.equal((await download).suggestedFilename(), 'coldchain-4710-0.proof');
-    assert.equal(downloads, 1);
     await page.getByText('discloses all transactions of the block').waitFor();
+    assert.deepEqual(await downloads.jsonValue(), ['coldchain-4710-0.proof']);
     await page.getByText("One orderer's key is enough to make such a proof.").waitFor();
     await assertAccessible();
     await picture('proof');

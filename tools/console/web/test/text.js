@@ -220,12 +220,12 @@ test('a row ends after a whole word at every width', () =>
     );
     for (const width of [320, 390, 555, 900, 1280]) {
       await page.setViewportSize({ width, height: 800 });
+      await picture(`text-cut-${width}`);
       for (const [index, words] of rows.entries()) {
         const starts = words.map((_, count) => words.slice(0, count).join('').replaceAll(' ', ''));
         const { logical } = await visibleText(lines.nth(index));
         assert.ok(starts.indexOf(logical) > 1, `${logical} at ${width} px`);
       }
-      await picture(`text-cut-${width}`);
     }
     // The browser's own ellipsis would cover characters that still have a position.
     const hasEllipsis = (/** @type {Element[]} */ all) =>
