@@ -52,7 +52,7 @@ async fn content_and_signatures_do_not_prove_a_block_after_a_gap() {
             members
                 .client(listed, true, LONG_TIMEOUT)
                 .listed_orderers_only()
-                .height()
+                .available_height()
                 .await
                 .unwrap(),
             10
