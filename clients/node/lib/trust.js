@@ -36,6 +36,8 @@ class Trust {
   /** @type {Promise<unknown> | undefined} The verification of the history that is in progress. */
   #turn;
   #mostConsenters;
+  /** The claim that `learn` has last accepted. A node may lower its claim while the others are silent. */
+  #learnedConsenters = 0;
   /** @type {Map<Node, { lastConfig: number, consenters: number }>} */
   #reported = new Map();
   /** @type {Configs} A config that was accepted under Raft's rules proves nothing after a migration. */
@@ -130,6 +132,7 @@ class Trust {
     if (this.claimedConsenters <= 1 && found.length <= faultyMax(members)) {
       throw new UnavailableError(`too few orderers responded to be trusted: ${found.length} of ${members}`);
     }
+    this.#learnedConsenters = this.claimedConsenters;
   }
 
   /**
@@ -214,7 +217,8 @@ class Trust {
   /** @param {Block} block @param {ChannelConfig | undefined} config @param {Node} source */
   async #prove(block, config, source, first = block) {
     // A sole BFT consenter, like a Raft node, can still sign other blocks after the channel has gained members.
-    if (config?.consenters.size && (config.keysForBlock > 1 || this.claimedConsenters === 1)) {
+    const isStillSole = Math.max(this.claimedConsenters, this.#learnedConsenters) === 1;
+    if (config?.consenters.size && (config.keysForBlock > 1 || isStillSole)) {
       checkSignatures(block, config);
       if (!this.#isLinked(first)) await this.#proveInChain(block, source);
     } else if (block.number === 0 && this.#genesis) {

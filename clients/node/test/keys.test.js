@@ -66,6 +66,15 @@ test('a block of a former sole consenter needs two of four', async () => {
   await known.check(real[1], 1);
 });
 
+test('a former sole consenter cannot withdraw its claim of growth', async () => {
+  const genesis = withSoleConsenter();
+  const forged = [genesis, signedByFirst(genesis, bft[1].entries), altered(bft[0], { number: 2, lastConfig: 2 })];
+  const known = trust(forged, [genesis, bft[1]], genesis);
+  await known.learn([{ orderer: 0, newest: forged[2] }], 4);
+  await assert.rejects(known.learn([{ orderer: 0, newest: forged[1] }], 4), /too few/);
+  await assert.rejects(known.check(forged[1], 0), /1 orderers confirm block 1/);
+});
+
 test('a current sole consenter needs no confirmation', async () => {
   const genesis = withSoleConsenter();
   const newest = signedByFirst(genesis, bft[1].entries);

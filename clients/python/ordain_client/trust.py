@@ -61,6 +61,8 @@ class Trust(Generic[Node]):
         self._furthest, self._search_until = 0, math.inf
         self._turn_lock = PerProcess(threading.Lock)
         self._most_consenters = len(bft_consenters(genesis)) if genesis else 0
+        self._learned_consenters = 0
+        """The claim that `learn` has last accepted. A node may lower its claim while the others are silent."""
         self._reported: dict[Node, tuple[int, int]] = {}
         # A config that was accepted under Raft's rules proves nothing after a migration.
         self._raft_proven: Configs = {}
@@ -113,9 +115,11 @@ class Trust(Generic[Node]):
         """Determines the consensus type from the nodes' newest blocks. Up to `members` nodes may have the channel."""
         for node, block in newest.items():
             self.observe(node, block)
+        claimed = self.claimed_consenters
         # A single member could hide a migration to BFT, or that it is no longer the sole consenter.
-        if self.claimed_consenters <= 1 and len(newest) <= faulty_max(members):
+        if claimed <= 1 and len(newest) <= faulty_max(members):
             raise UnavailableError(f"too few orderers responded to be trusted: {len(newest)} of {members}")
+        self._learned_consenters = claimed
 
     def check(
         self, block: Block, source: Node, current: ChannelConfig | None = None, first: Block | None = None
@@ -370,7 +374,8 @@ class Trust(Generic[Node]):
     def _prove(self, block: Block, config: ChannelConfig | None, source: Node, first: Block | None = None) -> None:
         _check_content(block)
         # A sole BFT consenter, like a Raft node, can still sign other blocks after the channel has gained members.
-        if config and config.consenters and (config.keys_for_block > 1 or self.claimed_consenters == 1):
+        is_still_sole = max(self.claimed_consenters, self._learned_consenters) == 1
+        if config and config.consenters and (config.keys_for_block > 1 or is_still_sole):
             _check_signatures(block, config)
             if not self._is_linked(first or block):
                 self._prove_in_chain(block, source)

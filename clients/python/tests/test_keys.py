@@ -63,6 +63,14 @@ class KeysTest(unittest.TestCase):
         self.assertRaisesRegex(UntrustedError, "1 orderers confirm block 1", known.check, forged[1], 0)
         known.check(real[1], 1)
 
+    def test_former_sole_consenter_cannot_withdraw_its_claim_of_growth(self) -> None:
+        genesis = with_sole_consenter()
+        forged = [genesis, signed_by_first(genesis, BFT[1].entries), replace(BFT[0], number=2, last_config=2)]
+        known = trust(forged, [genesis, BFT[1]], genesis)
+        known.learn({0: forged[2]}, 4)
+        self.assertRaises(UnavailableError, known.learn, {0: forged[1]}, 4)
+        self.assertRaisesRegex(UntrustedError, "1 orderers confirm block 1", known.check, forged[1], 0)
+
     def test_current_sole_consenter_needs_no_confirmation(self) -> None:
         genesis = with_sole_consenter()
         blocks = [genesis, signed_by_first(genesis, BFT[1].entries)]
