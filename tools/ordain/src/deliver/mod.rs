@@ -156,7 +156,7 @@ impl Args {
                 .await?)
         };
         let (first, last) = wait.until(&response, on_any_node(&nodes, range)).await??;
-        self.check_save(first, last)?;
+        check_save(self.save.as_deref(), first, last)?;
         if !self.no_verify && first != BlockNumber::GENESIS {
             // The source would wait for unreachable nodes before it reports a missing block.
             let find = async |index| block_before(&node_at(index).await?, first).await;
@@ -218,23 +218,27 @@ impl Args {
         }
     }
 
-    /// A file holds one block, so each further block would replace the previous one.
-    fn check_save(&self, first: BlockNumber, last: Option<BlockNumber>) -> Result<(), Failure> {
-        match &self.save {
-            Some(path) if last != Some(first) && !path.to_string_lossy().contains("{}") => Err(Failure::new(
-                format!("cannot save several blocks to the one file {}", path.display()),
-            )
-            .hint("put {} in the name for the block number, or use ordain backup for one file")),
-            _ => Ok(()),
-        }
-    }
-
     fn chosen_format(&self) -> Format {
         match self.format {
             Some(format) => format,
             None if self.json => Format::Json,
             None => default_format(),
         }
+    }
+}
+
+/// A file holds one block, so each further block would replace the previous one.
+fn check_save(
+    save: Option<&std::path::Path>,
+    first: BlockNumber,
+    last: Option<BlockNumber>,
+) -> Result<(), Failure> {
+    match save {
+        Some(path) if last != Some(first) && !path.to_string_lossy().contains("{}") => Err(Failure::new(
+            format!("cannot save several blocks to the one file {}", path.display()),
+        )
+        .hint("put {} in the name for the block number, or use ordain backup for one file")),
+        _ => Ok(()),
     }
 }
 

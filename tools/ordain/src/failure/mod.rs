@@ -283,18 +283,17 @@ fn copy(error: &CopyError) -> Failure {
     }
     let failure = Failure::new(error);
     match error {
-        CopyError::Broken { .. } | CopyError::Newest { .. } => failure
-            .hint("the file was not changed; keep it, and start a new backup with a different file name"),
         CopyError::InUse { .. } => {
             failure.hint("wait for the other backup to finish, then run the command again to resume")
         }
-        CopyError::Disk { .. } => failure,
+        CopyError::Broken { .. } | CopyError::Disk { .. } => failure,
     }
 }
 
 fn append(error: &AppendError) -> Failure {
     match error {
         AppendError::Verify(error) => verify(error),
+        AppendError::Tail(error) => copy(error),
         AppendError::Disk(_) => {
             Failure::new(error).hint("the backup file is still valid; run the command again")
         }
