@@ -30,10 +30,20 @@ pub(crate) fn certificates(file: &ConnectionFile) -> Certificates {
     let settings = [&file.tls, &file.admin_tls, &file.operations_tls]
         .into_iter()
         .flatten();
-    let paths = settings.flat_map(|tls| tls.certificate.iter().chain([&tls.ca]));
-    let contents = paths.map(|path| std::fs::read(path).unwrap_or_default());
-    let identity = file.signer().map_or_default(|signer| signer.creator().to_vec());
-    contents.chain([identity]).collect()
+    let tls = settings.flat_map(|tls| tls.certificate.iter().chain([&tls.ca]));
+    // Loading the identity could open a session with an HSM. `msp` is a folder or a connection profile.
+    let msp = &file.identity.msp;
+    let enrolment = std::fs::read_dir(msp.join("signcerts"))
+        .into_iter()
+        .flatten()
+        .flatten();
+    let paths = tls
+        .chain([msp])
+        .cloned()
+        .chain(enrolment.map(|entry| entry.path()));
+    paths
+        .map(|path| std::fs::read(path).unwrap_or_default())
+        .collect()
 }
 
 /// Never returns. Keeps the old credentials while the new files are incomplete.

@@ -191,7 +191,7 @@ test('a running console reaches its nodes after their CAs are replaced', () =>
     await page.goto(link);
     await page.getByRole('link', { name: 'Cluster' }).click();
     await page.getByText('No problems found.').waitFor();
-    await ordain(['config', 'replace-ca', 'OrdererMSP', '--yes']);
+    await ordain(['config', 'replace-ca', 'OrdererMSP', '--no-peers', '--yes']);
     await page.reload();
     await page.getByRole('row', { name: /\bleader\b/ }).waitFor();
     await page.getByText('No problems found.').waitFor();
