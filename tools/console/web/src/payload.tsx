@@ -8,6 +8,7 @@ import { DIRECTED, isJson, JsonPart } from './text';
 const PAGE_BYTES = 16 * 1024;
 /** A match at a lower offset is visible in the first view of its payload. */
 const MATCH_VISIBLE_BYTES = 256;
+const MATCH_CONTEXT_BYTES = 32;
 /** How far a page may move its edge to keep a word or a number whole. */
 const WORD_BYTES_MAX = 40;
 const INDENT_LEVELS_MAX = 24;
@@ -95,14 +96,17 @@ const readBytes = async (response: Response) => new Uint8Array(await response.ar
 
 function Bytes({ url, view, match }: { url: string; view: 'Raw' | 'Hex'; match: number | undefined }) {
   const { value: bytes, problem } = useResponse(url, { ...FINAL, read: readBytes });
-  const [start, setStart] = useState(match ?? 0);
+  const first = Math.max(0, (match ?? 0) - MATCH_CONTEXT_BYTES);
+  const [start, setStart] = useState(first);
   const isJsonPart = useMemo(() => isJson(new TextDecoder().decode(bytes)), [bytes]);
   if (!bytes) return <Pending problem={problem} />;
   if (!bytes.length) return <p class="note">The payload is empty.</p>;
   const end = Math.min(start + PAGE_BYTES, bytes.length);
   return (
     <>
-      {start === match && <p class="note">The view starts at the match, at byte {count(match)}.</p>}
+      {match !== undefined && start === first && (
+        <p class="note">The view starts just before the match at byte {count(match)}.</p>
+      )}
       <Listing hex={view === 'Hex'}>
         {view === 'Hex' ? (
           hexDump(bytes.subarray(start, end), start)

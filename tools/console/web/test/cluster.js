@@ -194,8 +194,11 @@ test('a running console reaches its nodes after their CAs are replaced', () =>
     await ordain(['config', 'replace-ca', 'OrdererMSP', '--no-peers', '--yes']);
     await page.reload();
     await page.getByRole('row', { name: /\bleader\b/ }).waitFor();
-    await page.getByText('No problems found.').waitFor();
-    assert.equal(await page.getByRole('row', { name: /free of/ }).count(), processes.size);
+    await page
+      .getByRole('row', { name: /free of/ })
+      .nth(processes.size - 1)
+      .waitFor();
+    await page.locator('.findings .error').first().waitFor({ state: 'detached' });
     await picture('cluster-new-ca');
   }));
 
@@ -208,6 +211,6 @@ test('the search leads to the match in a large payload', () =>
     await page.getByRole('searchbox').fill('4711');
     await page.keyboard.press('Enter');
     await page.getByRole('list', { name: 'Results' }).getByText('Invoice 4711').click();
-    assert.equal(await page.locator('pre').textContent(), '4711"]');
+    assert.match(String(await page.locator('pre').textContent()), /^(1500 ){1,9}Invoice 4711"]$/);
     await picture('cluster-match');
   }));

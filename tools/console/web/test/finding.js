@@ -55,8 +55,8 @@ test('a result opens a large payload at its match', () =>
     await page.route('**/match?text=pears', route => route.fulfill({ json: { offset: body.indexOf('pears') } }));
     await page.goto(`/search?text=pears&from=${data.BLOCKS.large}`);
     await page.getByText('ripe pears').click();
-    assert.equal(await page.locator('pre').textContent(), 'pears and more');
+    assert.equal(await page.locator('pre').textContent(), `${'apples '.repeat(5)}pears and more`);
     await picture('search-match');
     await page.getByRole('button', { name: 'Previous' }).click();
-    await page.getByText(/^apples apples/).waitFor();
+    await page.getByText(/^(apples ){99}/).waitFor();
   }));

@@ -33,7 +33,9 @@ for (const [look, window] of Object.entries(LOOKS)) {
         await page.getByRole('main').getByText(content).first().waitFor();
         await picture(`${name}-${look}`);
         await assertAccessible();
-        const overflow = await page.evaluate(() => document.body.scrollWidth - document.documentElement.clientWidth);
+        const overflow = await page.evaluate(
+          () => document.documentElement.scrollWidth - document.documentElement.clientWidth,
+        );
         assert.equal(overflow, 0, `${name} is wider than the window`);
         for (const list of await page.locator('.rows').all()) {
           assert.ok((await list.evaluate(list => list.clientHeight)) >= 52, `${name} has no space for a row`);
