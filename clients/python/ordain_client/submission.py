@@ -54,7 +54,7 @@ class Submitter:
     """Submits transactions, and shares its knowledge of the orderers between them."""
 
     def __init__(self, chain: Chain) -> None:
-        self._needs_endorser_type = False
+        self._needs_endorser_type = self._has_warned = False
         self._chain = chain
         self._preferred = chain.orderers[0]
         self._height = 0
@@ -138,7 +138,8 @@ class Submitter:
         try:
             await self._chain.recent(CONFIG_TTL)
         except RefusedError as error:
-            if error.status == Status.BAD_REQUEST:
+            if error.status == Status.BAD_REQUEST and not self._has_warned:
+                self._has_warned = True
                 _warn_of_wrong_time(error)
             # The identity may be a writer only, and cannot rule out BFT.
             return faulty_max(max(trust.claimed_consenters, len(self._chain.orderers)))
