@@ -24,6 +24,8 @@ use crate::view::block::BlockLine;
 const SILENCE_MAX: Duration = Duration::from_secs(10);
 /// Time after which a node that does not order the channel is replaced by another one.
 const STALE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Timeout for comparing the newest block with a node's. Trying every silent node would delay the report of an outage.
+const HEAD_TIMEOUT: Duration = Duration::from_secs(4);
 const POLL_INTERVAL: Duration = Duration::from_secs(1);
 /// Time window over which the envelope rate is measured.
 const RATE_TIME: Duration = Duration::from_mins(1);
@@ -148,8 +150,8 @@ async fn is_replaced(app: &App, node: Tip) -> bool {
         // A node that does not order the channel may just be lagging.
         return node.is_fresh;
     }
-    let head = app.source.fetch_head(known.number).await;
-    head.is_ok_and(|head| hex::encode(head.hash()) != known.hash)
+    let head = timeout(HEAD_TIMEOUT, app.source.fetch_head(known.number)).await;
+    matches!(head, Ok(Ok(head)) if hex::encode(head.hash()) != known.hash)
 }
 
 /// Receives new blocks until the stream ends. Returns true if it received a block or timed out.

@@ -131,7 +131,7 @@ test('lookup works by number, hash and ID, and explains a miss', () =>
     await page.getByRole('searchbox').fill('decade');
     await page.keyboard.press('Enter');
     await page.getByText('The newest 3,000 blocks are indexed.').waitFor();
-    await page.getByText('ripe decade').waitFor();
+    await page.getByText('ripe decade').first().waitFor();
   }));
 
 test('filters have their own URL and can be typed while blocks arrive', () =>
