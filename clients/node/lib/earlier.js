@@ -22,6 +22,8 @@ const { RECORD, Repeats, WINDOW, areIn, readKeys } = require('./repeats.js');
 const READ_BYTES_MAX = 1 << 30;
 /** A search counts a smaller entry as this size, so that it ends after 262,144 entries. */
 const ENTRY_BYTES_MIN = 4 << 10;
+/** A search first forgets the searched blocks if they exceed this size. */
+const KEPT_BYTES_MAX = 2 * READ_BYTES_MAX;
 /** Blocks per request of a rebuild. Each verifies its config history, and the last may read too many. */
 const [STEP_MIN, STEP_MAX] = [256, 1024];
 
@@ -31,11 +33,14 @@ class Earlier {
   #rebuilt;
   /** @type {Promise<unknown>} The last search. Searches take turns. */
   #turn = Promise.resolve();
-  #first = 0;
   /** @type {Set<string>} */
   #keys = new Set();
-  /** For each searched block from `#first` on, and for the next one, the size of the searched blocks before it. */
-  #sizes = [0];
+  #size = 0;
+  /**
+   * For each searched block, the end and the size of some consecutive searched blocks that start with it.
+   * @type {Map<number, { end: number, size: number }>}
+   */
+  #spans = new Map();
 
   /** @param {Read} read */
   constructor(read) {
@@ -54,33 +59,40 @@ class Earlier {
 
   /** @param {Keys} keys @param {number} height @param {number} end @returns {Promise<Finding>} */
   async #search(keys, height, end) {
-    if (this.#sizeBefore(height) > READ_BYTES_MAX) [this.#first, this.#keys, this.#sizes] = [height, new Set(), [0]];
+    if (this.#size > KEPT_BYTES_MAX) [this.#keys, this.#size, this.#spans] = [new Set(), 0, new Map()];
     let finding = this.#finding(keys, height, end);
     if (finding) return finding;
-    for await (const { block, found } of this.read(this.#next, end)) {
+    for await (const { block, found } of this.read(this.#span(height).end, end)) {
       for (const transaction of found) this.#keys.add(readKeys(transaction, block).own);
       const size = block.entries.reduce((sum, entry) => sum + Math.max(entry.length, ENTRY_BYTES_MIN), 0);
-      this.#sizes.push(this.#sizeBefore(this.#next) + size);
+      this.#size += size;
+      if (!this.#spans.has(block.number)) this.#spans.set(block.number, { end: block.number + 1, size });
       if ((finding = this.#finding(keys, height, end))) return finding;
     }
     return 'unknown';
   }
 
-  /** The first block that is not searched yet. */
-  get #next() {
-    return this.#first + this.#sizes.length - 1;
-  }
-
-  /** @param {number} block */
-  #sizeBefore(block) {
-    return this.#sizes[block - this.#first] ?? Infinity;
-  }
-
   /** @param {Keys} keys @param {number} height @param {number} end @returns {Finding | undefined} */
   #finding(keys, height, end) {
     if (areIn(keys, this.#keys)) return 'copy';
-    if (this.#next >= end) return 'no copy';
-    return this.#sizeBefore(this.#next) - this.#sizeBefore(height) >= READ_BYTES_MAX ? 'unknown' : undefined;
+    const searched = this.#span(height);
+    if (searched.end >= end) return 'no copy';
+    return searched.size >= READ_BYTES_MAX ? 'unknown' : undefined;
+  }
+
+  /**
+   * Returns the end and the size of all consecutive searched blocks from `first`, and joins their spans.
+   * @param {number} first
+   */
+  #span(first) {
+    const starts = [];
+    let [end, size] = [first, 0];
+    for (let span; (span = this.#spans.get(end));) {
+      starts.push({ start: end, before: size });
+      [end, size] = [span.end, size + span.size];
+    }
+    for (const { start, before } of starts) this.#spans.set(start, { end, size: size - before });
+    return { end, size };
   }
 
   /** Returns the window before block `end`, which must never change. @param {number} end */

@@ -45,7 +45,8 @@ async function endHeight(chain) {
   const { newest } = await chain.newest();
   if (!chain.trust.isBft) return newest.number + 1;
   // Any one member can claim more consenters, or fewer if no other responds.
-  const members = Math.min(chain.trust.claimedConsenters, Math.max(chain.orderers.length, 4));
+  const { attestedConsenters, claimedConsenters } = chain.trust;
+  const members = Math.min(claimedConsenters, Math.max(chain.orderers.length, 4, attestedConsenters));
   return agreedEnd(members, (needed) => heights(chain, Math.max(needed, chain.trust.witnesses)));
 }
 
@@ -56,13 +57,14 @@ async function endHeight(chain) {
 async function agreedEnd(members, ask) {
   const faulty = faultyMax(members);
   const quorum = overlappingQuorum(members, faulty);
-  const found = await ask(quorum);
-  const end = Math.max(...found.slice(0, Math.max(found.length - faulty, quorum)));
-  // A reader would wait for ever for a block that a faulty member has invented.
-  if (attested(found, faulty) < end && attested(await ask(quorum), faulty) < end) {
-    throw new UnavailableError(`cannot determine the end of the channel: too few orderers confirm the height ${end}`);
+  let found = await ask(quorum);
+  for (;;) {
+    const end = Math.max(...found.slice(0, Math.max(found.length - faulty, quorum)));
+    // A reader would wait for ever for a block that a faulty member has invented.
+    if (attested(found, faulty) >= end || attested(await ask(quorum), faulty) >= end) return end;
+    // Slower members can outvote that member. The responses of all members always confirm their end.
+    found = await ask(found.length + 1);
   }
-  return end;
 }
 
 /**

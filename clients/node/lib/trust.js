@@ -90,6 +90,12 @@ class Trust {
     return most || this.#mostConsenters;
   }
 
+  /** The greatest number of BFT consenters that f + 1 reports reach, or all reports if they are fewer. */
+  get attestedConsenters() {
+    const counts = this.#reports().map(({ consenters }) => consenters);
+    return counts.sort((a, b) => a - b).slice(-this.witnesses)[0] ?? 0;
+  }
+
   /** Each node with its config's block number, newest first. Omits numbers that no correct node has reached. */
   configClaims() {
     const claims = this.#reports().sort((a, b) => b.lastConfig - a.lastConfig);

@@ -16,6 +16,7 @@ const { RECORD, WINDOW, readKeys } = require('../lib/repeats.js');
 const { agreedEnd } = require('../lib/search.js');
 const { transactions } = require('../lib/transaction.js');
 const { LOST, altered, bft, extended, members, raft, serving } = require('./fixtures.js');
+const { at, rewritten, updated } = require('./updates.js');
 
 const cases = (name) => require(`../../../tests/vectors/reading/${name}.json`);
 
@@ -88,6 +89,20 @@ test('searches are bounded, and share their blocks', async () => {
   assert.deepEqual(numbers, [1, 2, 3, 4]);
 });
 
+test('heights in any order read each block once', async () => {
+  const late = ['d@4', 'a@1', 'e@3', 'a@1', 'f@2', 'g@1', 'h@4'];
+  const [blocks, numbers, findings] = [chainOf(['a@1'], ['b@2'], ['c@3'], ['x@4'], late), [], []];
+  const earlier = new Earlier(function* (first, end) {
+    for (const one of reader(blocks)(first, end)) yield (numbers.push(one.block.number), one);
+  });
+  for (const one of transactions('test', blocks[5])) {
+    const keys = readKeys(one, blocks[5]);
+    findings.push(await earlier.search(keys, keys.height, 5));
+  }
+  assert.deepEqual(findings, ['no copy', 'copy', 'no copy', 'copy', 'no copy', 'no copy', 'no copy']);
+  assert.deepEqual(numbers, [4, 1, 3, 2]);
+});
+
 test('a cursor saves no incomplete window', async (context) => {
   const [path, blocks] = [join(folderOf(context), 'cursor'), chainOf(['a'], ['b@2'], ['c@3'], ['a', 'd'])];
   const client = serving([blocks]);
@@ -102,7 +117,7 @@ test('the shared heights give the expected end', async () => {
     const responses = [heights, later];
     const ask = async (needed) => {
       if (responses[0].length < needed) throw new UnavailableError('too few');
-      return responses.shift();
+      return responses.length > 1 ? responses.shift() : later;
     };
     const found = await agreedEnd(count, ask).catch((error) => (error instanceof UnavailableError ? null : error));
     assert.equal(found, end, name);
@@ -123,6 +138,15 @@ function reporting(...heights) {
 test('the end is unknown with one of four members', async () => {
   await assert.rejects(reporting(0, 0, 0, 1).height(), UnavailableError);
   await assert.rejects(texts(reporting(0, 0, 0, 1), 0), UnavailableError);
+});
+
+test('the end is unknown if four of seven members are listed', async () => {
+  const added = [5, 6, 7].map((id) => encode({ 1: encode({ 1: id }) }));
+  const grow = rewritten((content) => Buffer.concat([content, ...added]));
+  const config = altered(bft[0], { entries: [updated(bft[0], at('Orderer/Orderers', grow))] });
+  const client = reporting();
+  Orderer.prototype.deliver = () => [config];
+  await assert.rejects(client.height(), { name: 'UnavailableError', message: /5 are needed/ });
 });
 
 test('one member cannot raise the height in a nonce', async () => {

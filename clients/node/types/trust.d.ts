@@ -25,6 +25,8 @@ declare class Trust<Node> {
     get witnesses(): number;
     /** The greatest number of BFT consenters that a node currently reports, without verification. */
     get claimedConsenters(): number;
+    /** The greatest number of BFT consenters that f + 1 reports reach, or all reports if they are fewer. */
+    get attestedConsenters(): number;
     /** Each node with its config's block number, newest first. Omits numbers that no correct node has reached. */
     configClaims(): {
         lastConfig: number;

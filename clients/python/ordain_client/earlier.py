@@ -15,6 +15,8 @@ READ_BYTES_MAX = 1 << 30
 """Bounds the time of a search, and of rebuilding a window of large transactions."""
 ENTRY_BYTES_MIN = 4 << 10
 """A search counts a smaller entry as this size, so that it ends after 262,144 entries."""
+KEPT_BYTES_MAX = 2 * READ_BYTES_MAX
+"""A search first forgets the searched blocks if they exceed this size."""
 STEP_MIN, STEP_MAX = 256, 1024
 """Blocks per request of a rebuild. Each verifies its config history, and the last may read too many."""
 
@@ -39,20 +41,22 @@ class Earlier:
     def __init__(self, read: Read) -> None:
         self.read, self._lock = read, PerProcess(threading.Lock)
         self._rebuilt: bytearray | None = None
-        self._first, self._keys = 0, set[bytes]()
-        self._sizes = [0]
-        """For each searched block from `_first` on, and for the next one, the size of the searched blocks before it."""
+        self._keys, self._size = set[bytes](), 0
+        self._spans: dict[int, tuple[int, int]] = {}
+        """For each searched block, the end and the size of some consecutive searched blocks that start with it."""
 
     def search(self, keys: Keys, height: int, end: int) -> Finding:
         """Looks for a copy in the blocks from `height` to below `end`, which must never decrease."""
         with self._lock():
-            if not 0 <= height - self._first < len(self._sizes) or self._sizes[height - self._first] > READ_BYTES_MAX:
-                self._first, self._keys, self._sizes = height, set(), [0]
+            if self._size > KEPT_BYTES_MAX:
+                self._keys, self._size, self._spans = set(), 0, {}
             if finding := self._finding(keys, height, end):
                 return finding
-            for block, transactions in self.read(self._first + len(self._sizes) - 1, end):
+            for block, transactions in self.read(self._span(height)[0], end):
                 self._keys.update(Keys.read(one, block).own for one in transactions)
-                self._sizes.append(self._sizes[-1] + sum(max(len(one), ENTRY_BYTES_MIN) for one in block.entries))
+                size = sum(max(len(one), ENTRY_BYTES_MIN) for one in block.entries)
+                self._size += size
+                self._spans.setdefault(block.number, (block.number + 1, size))
                 if finding := self._finding(keys, height, end):
                     return finding
             return Finding.UNKNOWN
@@ -60,9 +64,19 @@ class Earlier:
     def _finding(self, keys: Keys, height: int, end: int) -> Finding | None:
         if keys.are_in(self._keys):
             return Finding.COPY
-        if self._first + len(self._sizes) > end:
+        unsearched, size = self._span(height)
+        if unsearched >= end:
             return Finding.NO_COPY
-        return Finding.UNKNOWN if self._sizes[-1] - self._sizes[height - self._first] >= READ_BYTES_MAX else None
+        return Finding.UNKNOWN if size >= READ_BYTES_MAX else None
+
+    def _span(self, first: int) -> tuple[int, int]:
+        """Returns the end and the size of all consecutive searched blocks from `first`, and joins their spans."""
+        starts, end, size = [], first, 0
+        while span := self._spans.get(end):
+            starts.append((end, size))
+            end, size = span[0], size + span[1]
+        self._spans.update((start, (end, size - before)) for start, before in starts)
+        return end, size
 
     def records(self, end: int) -> bytearray:
         """Returns the window before block `end`, which must never change."""

@@ -36,7 +36,7 @@ def end_height(chain: Chain) -> int:
     if not chain.trust.is_bft:
         return newest.number + 1
     # Any one member can claim more consenters, or fewer if no other responds.
-    members = min(chain.trust.claimed_consenters, max(len(chain.orderers), 4))
+    members = min(chain.trust.claimed_consenters, max(len(chain.orderers), 4, chain.trust.attested_consenters))
     return agreed_end(members, lambda needed: _heights(chain, max(needed, chain.trust.witnesses)))
 
 
@@ -45,11 +45,13 @@ def agreed_end(members: int, heights: Callable[[int], list[int]]) -> int:
     faulty = faulty_max(members)
     quorum = overlapping_quorum(members, faulty)
     found = heights(quorum)
-    end = found[max(len(found) - faulty, quorum) - 1]
-    # A reader would wait for ever for a block that a faulty member has invented.
-    if found[-1 - faulty] < end and heights(quorum)[-1 - faulty] < end:
-        raise UnavailableError(f"cannot determine the end of the channel: too few orderers confirm the height {end}")
-    return end
+    while True:
+        end = found[max(len(found) - faulty, quorum) - 1]
+        # A reader would wait for ever for a block that a faulty member has invented.
+        if found[-1 - faulty] >= end or heights(quorum)[-1 - faulty] >= end:
+            return end
+        # Slower members can outvote that member. The responses of all members always confirm their end.
+        found = heights(len(found) + 1)
 
 
 def covering_height(chain: Chain, faulty: int) -> int:

@@ -90,6 +90,11 @@ class Trust(Generic[Node]):
         """The greatest number of BFT consenters that a node currently reports, without verification."""
         return max((count for _, count in self._reports().values()), default=0) or self._most_consenters
 
+    @property
+    def attested_consenters(self) -> int:
+        """The greatest number of BFT consenters that f + 1 reports reach, or all reports if they are fewer."""
+        return min(sorted(count for _, count in self._reports().values())[-self.witnesses :], default=0)
+
     def config_claims(self) -> list[tuple[Node, int]]:
         """Each node with its config's block number, newest first. Omits numbers that no correct node has reached."""
         claims = sorted(((node, number) for node, (number, _) in self._reports().items()), key=lambda one: -one[1])

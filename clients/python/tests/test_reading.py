@@ -19,6 +19,7 @@ from ordain_client.nonce import new_nonce, stated_height
 from ordain_client.orderer import Orderer
 from ordain_client.repeats import RECORD
 from ordain_client.search import agreed_end
+from ordain_client.transaction import transactions
 
 from .fixtures import BFT, LOST, RAFT, ROOT, in_doubt, members
 from .test_follow import MISSING, extended, serving
@@ -84,6 +85,21 @@ class RepeatTest(unittest.TestCase):
         with spy as reads, serving(blocks) as client:
             self.assertEqual((len(texts(client, 4)), reads.call_count), (4, 1))
 
+    def test_heights_in_any_order_read_each_block_once(self) -> None:
+        late = ["d@4", "a@1", "e@3", "a@1", "f@2", "g@1", "h@4"]
+        blocks = chain_of(["a@1"], ["b@2"], ["c@3"], ["x@4"], late)
+        with patch("ordain_client.client.transactions", side_effect=transactions) as reads, serving(blocks) as client:
+            self.assertEqual(texts(client, 5), ["d@4", "e@3", "f@2", "g@1", "h@4"])
+        self.assertEqual([call.args[1].number for call in reads.call_args_list], [5, 4, 1, 3, 2])
+
+    def test_search_forgets_its_blocks_beyond_twice_the_limit(self) -> None:
+        blocks = chain_of(
+            *([f"{number}@{number}"] for number in range(1, 10)), [f"late{at}@{at}" for at in range(1, 9)]
+        )
+        with patch("ordain_client.earlier.ENTRY_BYTES_MIN", 1 << 30), serving(blocks) as client:
+            self.assertEqual(len(texts(client, 10)), 8)
+            self.assertEqual(len(client._filters._earlier[1]._keys), 2)
+
     def test_cursor_saves_no_incomplete_window(self) -> None:
         with TemporaryDirectory() as folder:
             path, blocks = Path(folder, "cursor"), chain_of(["a"], ["b@2"], ["c@3"], ["a", "d"])
@@ -107,7 +123,7 @@ def reporting(*heights: int) -> Any:
 
 
 def respond(responses: list[list[int]], needed: int) -> list[int]:
-    if len(found := responses.pop(0)) < needed:
+    if len(found := responses.pop(0) if len(responses) > 1 else responses[0]) < needed:
         raise UnavailableError
     return found
 
@@ -125,6 +141,11 @@ class HeightTest(unittest.TestCase):
         with members(*[LOST] * 4) as (client, _), reporting(0, 0, 0, 1):
             self.assertRaises(UnavailableError, client.height)
             self.assertRaises(UnavailableError, texts, client, 0)
+
+    def test_end_is_unknown_if_four_of_seven_members_are_listed(self) -> None:
+        seven = patch("ordain_client.trust.bft_consenters", return_value=[None] * 7)
+        with members(*[LOST] * 4) as (client, _), reporting(5, 5, 5, 5), seven:
+            self.assertRaises(UnavailableError, client.height)
 
     def test_one_member_cannot_raise_the_height_in_a_nonce(self) -> None:
         for heights, expected in (((999, 5, 5, 5), 5), ((999, 5, 0, 0), 5), ((999, 0, 0, 0), None)):

@@ -299,9 +299,13 @@ impl Client {
     /// Returns the number of blocks in the channel. Fails with [`Error::Unavailable`] if the orderers that respond may
     /// all lack the newest blocks.
     pub async fn height(&self) -> Result<u64, Error> {
-        let channel = self.channel().await;
+        let mut channel = self.channel().await;
         let mut rotation = Rotation::new(&channel, StaleReads::Never);
         loop {
+            // A quorum may need members that the client has only just learned.
+            if let Some(next) = channel.replacement() {
+                (rotation, channel) = (Rotation::new(&next, StaleReads::Never), next);
+            }
             match Box::pin(end_height(&channel, rotation.node())).await {
                 Ok(height) => return Ok(height),
                 Err(error) => rotation.failed(&channel, error).await?,

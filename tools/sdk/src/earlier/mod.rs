@@ -1,6 +1,6 @@
 //! Finds earlier copies that a stream's window lacks (`docs/spec/clients.md`, "Repeated transactions").
 
-use std::collections::HashSet;
+use std::collections::{HashMap, HashSet};
 use std::mem::take;
 use std::ops::{ControlFlow, Range};
 use std::sync::Arc;
@@ -8,6 +8,7 @@ use std::sync::Arc;
 use tokio::task::JoinSet;
 
 use crate::Error;
+use crate::blocks::OpenedBlock;
 use crate::channel::Channel;
 use crate::cursor::CursorPosition;
 use crate::repeats::{Digest, Keys, Record, Repeats, WINDOW};
@@ -15,6 +16,8 @@ use crate::reread::{self, READ_BYTES_MAX};
 
 /// A search counts a smaller entry as this size, so that it ends after 262,144 entries.
 const ENTRY_BYTES_MIN: usize = 4 << 10;
+/// A search first forgets the searched blocks if they exceed this size.
+const KEPT_BYTES_MAX: u64 = 2 * READ_BYTES_MAX;
 
 /// The result of a search.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -27,13 +30,20 @@ enum Finding {
     Unknown,
 }
 
-/// The consecutive blocks that were searched last. Further transactions need not read them again.
+/// Consecutive searched blocks.
+#[derive(Clone, Copy, Debug)]
+struct Span {
+    end: u64,
+    size: u64,
+}
+
+/// The searched blocks. Further transactions need not read them again.
 #[derive(Debug, Default)]
 struct Searched {
-    first: u64,
     keys: HashSet<Digest>,
-    /// For each searched block, the size of the searched blocks up to and including it.
-    sizes: Vec<u64>,
+    size: u64,
+    /// For each searched block, a span that starts with it.
+    spans: HashMap<u64, Span>,
 }
 
 impl Searched {
@@ -44,20 +54,12 @@ impl Searched {
         keys: &Keys,
         blocks: Range<u64>,
     ) -> Result<Finding, Error> {
-        let is_adjacent = (self.first..=self.next()).contains(&blocks.start);
-        if !is_adjacent || self.size_before(blocks.start) > READ_BYTES_MAX {
+        if self.size > KEPT_BYTES_MAX {
             *self = Self::default();
-            self.first = blocks.start;
         }
         if self.finding(keys, &blocks).is_none() {
-            reread::read(channel, self.next()..blocks.end, |block| {
-                let sizes = block
-                    .entries
-                    .iter()
-                    .map(|entry| entry.bytes.len().max(ENTRY_BYTES_MIN));
-                let size = sizes.sum::<usize>() as u64;
-                self.sizes.push(self.size_before(self.next()) + size);
-                self.keys.extend(reread::keys(block).map(|(_, keys)| keys.own));
+            reread::read(channel, self.span(blocks.start).end..blocks.end, |block| {
+                self.add(block);
                 self.finding(keys, &blocks)
                     .map_or(ControlFlow::Continue(()), |_| ControlFlow::Break(()))
             })
@@ -66,27 +68,44 @@ impl Searched {
         Ok(self.finding(keys, &blocks).unwrap_or(Finding::Unknown))
     }
 
-    fn next(&self) -> u64 {
-        self.first + self.sizes.len() as u64
-    }
-
-    fn size_before(&self, block: u64) -> u64 {
-        let last = block
-            .checked_sub(self.first + 1)
-            .and_then(|last| usize::try_from(last).ok());
-        last.and_then(|last| self.sizes.get(last)).map_or(0, |size| *size)
+    fn add(&mut self, opened: OpenedBlock) {
+        let sizes = opened
+            .entries
+            .iter()
+            .map(|entry| entry.bytes.len().max(ENTRY_BYTES_MIN));
+        let (number, size) = (opened.block.number().0, sizes.sum::<usize>() as u64);
+        self.size += size;
+        self.spans.entry(number).or_insert(Span {
+            end: number + 1,
+            size,
+        });
+        self.keys.extend(reread::keys(opened).map(|(_, keys)| keys.own));
     }
 
     /// Returns `None` while the search must continue.
-    fn finding(&self, keys: &Keys, blocks: &Range<u64>) -> Option<Finding> {
+    fn finding(&mut self, keys: &Keys, blocks: &Range<u64>) -> Option<Finding> {
         if keys.are_in(&self.keys) {
             return Some(Finding::Copy);
         }
-        if self.next() >= blocks.end {
+        let searched = self.span(blocks.start);
+        if searched.end >= blocks.end {
             return Some(Finding::NoCopy);
         }
-        let size = self.size_before(self.next()) - self.size_before(blocks.start);
-        (size >= READ_BYTES_MAX).then_some(Finding::Unknown)
+        (searched.size >= READ_BYTES_MAX).then_some(Finding::Unknown)
+    }
+
+    /// Returns all consecutive searched blocks from `first`, and joins their spans.
+    fn span(&mut self, first: u64) -> Span {
+        let (mut starts, mut end, mut size) = (Vec::new(), first, 0);
+        while let Some(span) = self.spans.get(&end) {
+            starts.push((end, size));
+            (end, size) = (span.end, size + span.size);
+        }
+        for (start, before) in starts {
+            let size = size - before;
+            self.spans.insert(start, Span { end, size });
+        }
+        Span { end, size }
     }
 }
 

@@ -71,8 +71,8 @@ async fn shared_cases_return_each_transaction_once() {
         let filter = transactions.filter.unwrap();
         if case.unread_below > 0 {
             assert!(!filter.window.is_complete(), "{}", case.name);
-            let Searched { first, sizes, .. } = filter.searched;
-            assert!(sizes.is_empty() || first >= case.unread_below, "{}", case.name);
+            let is_needed = |block: &u64| *block >= case.unread_below;
+            assert!(filter.searched.spans.keys().all(is_needed), "{}", case.name);
         }
     }
 }
@@ -92,9 +92,7 @@ async fn repeat_beyond_the_window_is_found_at_its_height() {
     let channel = client.channel().await;
     let block = orderer.blocks().remove(1);
     let mut position = CursorPosition::new(client.signer().channel(), &block, 0);
-    let (_, first) = reread::keys(crate::blocks::OpenedBlock::new(block))
-        .next()
-        .unwrap();
+    let (_, first) = reread::keys(OpenedBlock::new(block)).next().unwrap();
     let mut filter = Filter::new(1, None);
     assert!(filter.is_new(&channel, first, &position, false).await.unwrap());
     position.block = 2;
@@ -117,12 +115,24 @@ async fn repeat_beyond_the_window_is_found_at_its_height() {
     );
 }
 
+#[tokio::test]
+async fn heights_in_any_order_read_each_block_once() {
+    let blocks = ["a@1", "b@2", "c@3", "d@4"].map(|text| vec![text.to_owned()]);
+    let (_orderer, client, _folder) = serving(&blocks, 0).await;
+    let (channel, mut searched) = (client.channel().await, Searched::default());
+    for (height, blocks_read) in [(4, 1), (3, 2), (4, 2), (1, 4), (2, 4)] {
+        let finding = searched.search(&channel, &keys(0, height), height..5).await;
+        assert_eq!(finding.unwrap(), Finding::NoCopy);
+        assert_eq!(searched.size, blocks_read * ENTRY_BYTES_MIN as u64);
+    }
+}
+
 #[test]
 fn search_limit_counts_from_the_stated_height() {
-    let searched = Searched {
-        first: 5,
-        keys: HashSet::new(),
-        sizes: vec![1, READ_BYTES_MAX],
+    let span = |block, size| (block, Span { end: block + 1, size });
+    let mut searched = Searched {
+        spans: [span(5, 1), span(6, READ_BYTES_MAX - 1)].into(),
+        ..Searched::default()
     };
     assert_eq!(searched.finding(&keys(0, 5), &(5..9)), Some(Finding::Unknown));
     assert_eq!(searched.finding(&keys(0, 6), &(6..9)), None);

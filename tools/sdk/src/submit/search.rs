@@ -62,16 +62,17 @@ where
     F: Future<Output = Result<Vec<u64>, NodeError>>,
 {
     let (faulty, quorum) = (bft::faulty_max(members), bft::quorum(members));
-    let found = heights(quorum).await?;
-    let end = found[(found.len() - faulty).max(quorum) - 1];
-    // A reader would wait for ever for a block that a faulty member has invented.
-    let confirms = |heights: &[u64]| heights[heights.len() - 1 - faulty] >= end;
-    if confirms(&found) || confirms(&heights(quorum).await?) {
-        return Ok(end);
+    let mut found = heights(quorum).await?;
+    loop {
+        let end = found[(found.len() - faulty).max(quorum) - 1];
+        // A reader would wait for ever for a block that a faulty member has invented.
+        let confirms = |heights: &[u64]| heights[heights.len() - 1 - faulty] >= end;
+        if confirms(&found) || confirms(&heights(quorum).await?) {
+            return Ok(end);
+        }
+        // Slower members can outvote that member. The responses of all members always confirm their end.
+        found = heights(found.len() + 1).await?;
     }
-    Err(NodeError::Temporary(format!(
-        "cannot determine the end of the channel: too few orderers confirm the height {end}"
-    )))
 }
 
 /// Returns the heights of at least `needed` orderers that are ordering the channel, in ascending order.
@@ -225,7 +226,7 @@ mod tests {
     async fn shared_heights_give_the_expected_end() {
         let cases = include_str!("../../../../tests/vectors/reading/ends.json");
         for case in serde_json::from_str::<Vec<EndCase>>(cases).unwrap() {
-            let mut responses = [case.heights, case.later].into_iter();
+            let mut responses = std::iter::once(case.heights).chain(std::iter::repeat(case.later));
             let ask = |needed| {
                 let found = responses.next().filter(|found| found.len() >= needed);
                 std::future::ready(found.ok_or_else(|| too_few(None)))
