@@ -134,15 +134,18 @@ fn dead_bft_node_is_replaced_and_auditor_gets_one() {
     replace_dead_node_and_equip_auditor("bft");
 }
 
-#[test]
-fn member_replaces_a_node_at_its_address_and_revokes_it() {
-    let mut book = open(
-        4,
-        "found etcdraft; select_node 1 $(spare 1); systemctl stop orderer",
-    );
+/// `steps` is the number of updates for each channel.
+fn replace_at_the_same_address_and_revoke(consensus: &str, steps: usize) {
+    let setup = format!("found {consensus}; select_node 1 $(spare 1); systemctl stop orderer");
+    let mut book = open(4, &setup);
     book.follow(TAKE_OVER, 1);
     book.run("select_node 2 $NODE; systemctl start orderer");
-    assert!(book.follow(TAKE_OVER, 2).contains("last step"));
+    let written = book.follow(TAKE_OVER, 2);
+    assert!(written.contains("last step"), "{written}");
+    assert!(
+        written.contains(&format!("mychannel, step 1 of {steps}:")),
+        "{written}"
+    );
     sign_and_submit(&mut book, REMOVE, 2);
     book.run("MSP_ID=bank; select_node 1 $NODE");
     book.follow(REMOVE, 3);
@@ -151,11 +154,26 @@ fn member_replaces_a_node_at_its_address_and_revokes_it() {
 }
 
 #[test]
+fn member_replaces_a_node_at_its_address_and_revokes_it() {
+    replace_at_the_same_address_and_revoke("etcdraft", 2);
+}
+
+#[test]
+fn bft_node_is_replaced_at_its_address_in_one_update() {
+    replace_at_the_same_address_and_revoke("bft", 1);
+}
+
+#[test]
 fn one_operator_reuses_an_address_and_moves_but_cannot_copy_a_node() {
     let mut book = open(5, "found_alone");
     for task in ["reuse_address", "move_node", "copy_node"] {
         book.run(task);
     }
+}
+
+#[test]
+fn newest_consenter_can_be_replaced_at_its_address() {
+    open(4, "found_alone; reuse_address").run("reuse_address_again");
 }
 
 #[test]

@@ -183,6 +183,18 @@ reuse_address() {
     await_info 'raft member 4'
 }
 
+# The node that the newest update has added is replaced too.
+reuse_address_again() {
+    select_node 4 "$(spare 3)"
+    systemctl stop orderer
+    ordain network add-node --address "$NODE" --replace
+    select_node 5 "$NODE"
+    systemctl start orderer
+    ordain config update-member --add "$NODE" --yes
+    on_node 3
+    await_info 'raft member 5'
+}
+
 # Node 2 moves to another port, at first without its data.
 move_node() {
     select_node 2 "$(spare 2)"

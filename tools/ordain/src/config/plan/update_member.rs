@@ -149,8 +149,9 @@ impl Args {
         let last_steps = Box::pin(retirement.plan(&mut drafts, &login.file)).await?;
         let is_unchanged = drafts.iter().all(Draft::is_empty);
         if (self.how.submits() || is_unchanged) && !self.how.dry_run && !self.how.send.no_wait {
-            for channel in &channels {
-                Box::pin(channel.confirm_earlier_run(&login, &request, self.how.send.wait_max)).await?;
+            for (channel, draft) in channels.iter().zip(&drafts) {
+                let timeout = self.how.send.wait_max;
+                Box::pin(channel.confirm_earlier_run(draft.latest(), &login, &request, timeout)).await?;
             }
         }
         let (mut effect, result) = if is_unchanged {
@@ -251,10 +252,23 @@ impl Channel {
         })
     }
 
+    /// Returns the addresses of the nodes that the newest update has added, or has put at an address that `--add` names.
+    fn last_added(&self, request: &Context<'_>) -> Vec<String> {
+        let (Some(before), after) = (self.history.get(1), &*self.config) else {
+            return Vec::new();
+        };
+        let named: Vec<_> = request.added.iter().map(ToString::to_string).collect();
+        let mut replaced: Vec<_> = only_in(after, before).iter().map(address).collect();
+        replaced.retain(|node| includes(&named, node));
+        [Transition { before, after }.added(), replaced].concat()
+    }
+
     /// An earlier run may have moved or added a node, and then failed. The connection file lists a moved node's old
-    /// address until a run succeeds. An addition is confirmed while it is the channel's newest update.
+    /// address until a run succeeds. An addition is confirmed while it is the channel's newest update. A node that the
+    /// `planned` config lacks need not vote.
     async fn confirm_earlier_run(
         &self,
+        planned: &Bundle,
         login: &Login,
         request: &Context<'_>,
         timeout: Duration,
@@ -267,12 +281,7 @@ impl Channel {
             .map(|node| node.address.clone())
             .collect();
         let earlier = former(std::slice::from_ref(self));
-        let after = &*self.config;
-        let added = self
-            .history
-            .get(1)
-            .map(|before| Transition { before, after }.added());
-        let added = added.unwrap_or_default();
+        let (added, planned) = (self.last_added(request), entries(planned));
         for entry in entries(&self.config).iter().filter(is_own) {
             let new: Address = address(entry).parse()?;
             let is_in = |named: &[Address]| named.iter().any(|one| one.is_same(&new));
@@ -280,7 +289,8 @@ impl Channel {
             let is_pending =
                 |old: &&Consenter| is_in(request.added) || (includes(&listed, &address(old)) && !is_own(old));
             let former = old.filter(is_pending).map(address);
-            if is_in(request.removed) || (former.is_none() && !includes(&added, &address(entry))) {
+            let is_leaving = is_in(request.removed) || !planned.iter().any(|one| is_same_node(one, entry));
+            if is_leaving || (former.is_none() && !includes(&added, &address(entry))) {
                 continue;
             }
             let (session, _) = open(login, self.config.channel_id()).await?;

@@ -4,8 +4,7 @@ use configtx::validator::consenters::{address, entries};
 
 use crate::config::replacement::{changed_entry, new_address};
 use crate::config::votes::{self, Evidence};
-use crate::connect::includes;
-use crate::consenters::{is_same_node, only_in};
+use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::membership::Transition;
 use crate::peers::gateway::Orderers;
 
@@ -93,7 +92,7 @@ impl Conditions {
         let changes_nodes = !only_in(before, after).is_empty() || !only_in(after, before).is_empty();
         match &options.kind {
             Kind::Plan if changes_nodes => {
-                self.before.extend(new_addresses(transition));
+                self.before.extend(new_nodes(transition));
                 self.before.push(Before::Arrivals);
             }
             Kind::Replacement(node) => self.before.push(Before::Replacement(node.clone())),
@@ -131,10 +130,15 @@ impl Conditions {
     }
 }
 
-fn new_addresses(transition: Transition<'_>) -> Vec<Before> {
+fn new_nodes(transition: Transition<'_>) -> Vec<Before> {
     let (old, mut new) = (entries(transition.before), entries(transition.after));
-    let known: Vec<_> = old.iter().map(address).collect();
-    new.retain(|entry| !includes(&known, &address(entry)));
+    // On BFT, another node can take over a consenter's address in one update.
+    let is_known = if transition.after.orderer().is_bft() {
+        is_same_consenter
+    } else {
+        is_at_same_address
+    };
+    new.retain(|entry| !old.iter().any(|one| is_known(one, entry)));
     let condition = |entry| {
         if old.iter().any(|one| is_same_node(one, entry)) {
             Before::Own(address(entry))

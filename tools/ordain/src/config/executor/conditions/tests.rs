@@ -43,6 +43,7 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Quorum Successor Gateways > SuccessorVotes"),
     ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Independent Quorum Gateways > Votes(a:14)"),
     ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Quorum? Successor Gateways > Votes(a:14)"),
+    ("bft 10 11 12 13 > bft 10 11 12 14@13", "plan", "CaughtUp(a:13) Arrivals Independent Quorum >"),
     // A migration.
     ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? Gateways >"),
     ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft Gateways >"),

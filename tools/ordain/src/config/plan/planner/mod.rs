@@ -242,8 +242,15 @@ impl Planner<'_> {
     fn exchange(&mut self, mut leaving: Vec<Consenter>, mut arriving: Vec<Consenter>) -> Result<(), Failure> {
         // Two machines cannot run at one address, so the old one has stopped.
         let is_superseded = |old: &Consenter| arriving.iter().any(|new| is_at_same_address(old, new));
-        for old in leaving.extract_if(.., |old| is_superseded(old)) {
-            self.remove(&old)?;
+        let superseded: Vec<_> = leaving.extract_if(.., |old| is_superseded(old)).collect();
+        for old in &superseded {
+            // A config with fewer consenters would stay in the chain. Only Raft needs it, for a new Raft ID.
+            match arriving.iter().position(|new| is_at_same_address(old, new)) {
+                Some(index) if self.draft.latest().orderer().is_bft() => {
+                    self.replace(old, &arriving.remove(index))?
+                }
+                _ => self.remove(old)?,
+            }
         }
         let silent = self.context.silent;
         leaving.sort_by_key(|old| !silent.contains(old));

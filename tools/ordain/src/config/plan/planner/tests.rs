@@ -159,7 +159,7 @@ fn steps_come_in_the_order_with_most_fault_tolerance() {
             "10",
             "12@10",
             "+10",
-            &[remove, "adds consenter a:10"],
+            &["changes the certificates of consenter a:10 of A"],
             "a:10",
         ),
         (RAFT, "", "", "", &[], ""),
@@ -213,6 +213,12 @@ fn outdated_file_reverses_no_change_unless_named() {
     for kind in [RAFT, BFT] {
         for (later, flags, objection, confirmation, steps) in cases {
             let old = file("10 11");
+            let is_one_update = kind == BFT && steps.len() == 2;
+            let steps = if is_one_update {
+                &["changes the certificates"]
+            } else {
+                *steps
+            };
             let mut channel = Channel::new(kind, std::slice::from_ref(&old));
             channel.update(&file(later), flags);
             channel.expect(&old, "", &[objection]);
