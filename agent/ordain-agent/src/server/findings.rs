@@ -66,7 +66,8 @@ pub(crate) struct Snapshot {
     pub(crate) envelope_limit: Option<String>,
     /// Consensus type, such as `etcdraft`.
     pub(crate) consensus: String,
-    pub(crate) has_signature_quorum: bool,
+    /// How many orderers' keys make a block.
+    pub(crate) keys_for_block: usize,
     /// Partners of restored payment channels whose newest state is still unknown.
     pub(crate) restored: BTreeSet<String>,
     pub(crate) partners: PartnersStatus,
@@ -112,7 +113,7 @@ impl Snapshot {
             envelope_limit: checks::envelope_limit(position.config.orderer().batch_size.absolute_max_bytes)
                 .err(),
             consensus: position.config.orderer().consensus_type.kind.clone(),
-            has_signature_quorum: position.config.orderer().has_signature_quorum(),
+            keys_for_block: sdk::verify::keys_for_block(&position.config),
             restored: restored.map(|channel| channel.partner_name).collect(),
             partners: PartnersStatus::from_payments(member.payments()),
             // Errors are logged elsewhere.
@@ -222,10 +223,10 @@ impl Snapshot {
     /// Describes the trust model. Informational only.
     fn trust(&self, location: &str) -> Finding {
         let what = match self.consensus.as_str() {
-            _ if self.has_signature_quorum => "each block must be signed by a quorum of orderers".to_owned(),
+            _ if self.keys_for_block > 1 => "each block must be signed by a quorum of orderers".to_owned(),
             other => format!(
                 "a single orderer's signature makes a block valid (consensus type {other}), so members must \
-                 trust every orderer operator; type BFT requires signatures from a quorum of orderers"
+                 trust every orderer operator; type BFT with four or more consenters tolerates a faulty one"
             ),
         };
         Finding::ok(location, what)

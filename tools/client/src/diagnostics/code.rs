@@ -127,6 +127,8 @@ codes! {
     QuorumLost => "repair enough of the consenters above to restore the quorum",
     /// One more failure stops the channel.
     QuorumAtRisk => "one more failure will halt the channel; repair the unavailable consenters first",
+    /// A BFT channel has fewer than four consenters, so it tolerates no faulty one.
+    TooFewConsenters => "add consenters until the channel has at least four: docs/operating/nodes.md",
     /// A client with this connection file depends on one node.
     NoFailover => "set \"genesis\" in the connection file, and run ordain config fetch --refresh as a user who may \
         write beside that block. If the identity may not read the channel, list more nodes under \"orderers\"",

@@ -2,15 +2,17 @@
 
 use configtx::Bundle;
 use configtx::known_good;
+use sdk::verify::{keys_for_block, keys_for_proof};
 
 use super::{Code, Finding, Severity, policies};
 use crate::config_change::facts::plain;
 use crate::lockout::Definition;
 
-/// Returns findings about the certificates, MSPs, policies and size limit of `config`; empty if there are no problems.
+/// Returns findings about the consenters, certificates, MSPs, policies and size limit of `config`; empty if there are no problems.
 pub fn findings(config: &Bundle) -> Vec<Finding> {
     let location = format!("channel {}", config.channel_id());
     let mut findings = policies::findings(config);
+    findings.extend(too_few_consenters(config, &location));
     for fault in known_good::faults(config) {
         let severity = if fault.rule.stops_new_releases() {
             Severity::Problem
@@ -37,6 +39,22 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
         }
     }
     findings
+}
+
+/// The operators of a Raft channel have chosen to trust each node, but those of a BFT channel have not.
+fn too_few_consenters(config: &Bundle, location: &str) -> Option<Finding> {
+    (config.orderer().has_signature_quorum() && keys_for_proof(config) == 1).then(|| {
+        let forged = if keys_for_block(config) == 1 {
+            "blocks and proofs"
+        } else {
+            "proofs"
+        };
+        let what = format!(
+            "BFT with {} tolerates no faulty node, and one orderer's key is enough to forge {forged}",
+            cli::output::counted(config.orderer().consenters.len(), "consenter")
+        );
+        Finding::warning(Code::TooFewConsenters, location, what)
+    })
 }
 
 #[cfg(test)]
@@ -67,6 +85,20 @@ mod tests {
         let found = findings(&Bundle::new(config.channel_id().clone(), edited).unwrap());
         assert_eq!(found[0].code, Code::UnsafeConfigEntry);
         assert!(found[0].what.contains("signing_identity"), "{found:?}");
+    }
+
+    #[test]
+    fn bft_with_fewer_than_four_consenters_is_a_warning() {
+        let chain = fakeorderer::SignedChain::raft(&[([127, 0, 0, 1], 1).into(); 4]);
+        for (count, forged) in [(1, Some("blocks and proofs")), (3, Some("proofs")), (4, None)] {
+            let genesis = chain.bft_founded_by(count).blocks[0].decode().unwrap();
+            let mut found = findings(&Bundle::from_block(&genesis).unwrap());
+            found.retain(|one| (&one.code, one.severity) == (&Code::TooFewConsenters, Severity::Warning));
+            assert_eq!(
+                found.first().and_then(|one| one.what.split("forge ").nth(1)),
+                forged
+            );
+        }
     }
 
     #[test]
