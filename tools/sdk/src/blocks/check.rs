@@ -25,19 +25,23 @@ impl BlockVerifier {
     pub(super) async fn before(
         first: BlockNumber,
         trust: &Trust,
-        channel: &Channel,
+        channel: &Arc<Channel>,
         connection: &Connection,
     ) -> Result<Option<Self>, NodeError> {
         let Some(mut chain) = trust.before(first).cloned() else {
             return Ok(None);
         };
-        let previous = BlockNumber(first.0.saturating_sub(1));
+        let (trusted, previous) = (chain.tip(), BlockNumber(first.0.saturating_sub(1)));
         match channel.advance(&mut chain, previous, connection).await {
             // The previous block may be pruned, but the members can confirm the first block itself.
             Err(NodeError::Refused { status: 404, .. }) if chain.has_signature_quorum() => {
                 channel.advance(&mut chain, first, connection).await?;
             }
             advanced => advanced?,
+        }
+        // No real block would link to a forged one, so the stream could not continue with any orderer.
+        if let Some(tip) = chain.tip().filter(|tip| Some(*tip) != trusted) {
+            channel.confirm_sole_signature(&chain, tip).await?;
         }
         let ancestry = chain.tip().map(Ancestry::new);
         Ok(ancestry.map(|ancestry| Self { ancestry, chain }))
@@ -69,6 +73,7 @@ impl BlockVerifier {
             _ => 0,
         };
         if let Some(last) = blocks[..count].last() {
+            let last = (last.number(), *last.hash());
             channel.confirm_sole_signature(&self.chain, last).await?;
         }
         self.chain = after;
@@ -82,7 +87,8 @@ impl BlockVerifier {
         channel: &Arc<Channel>,
         connection: &Connection,
     ) -> Result<(), NodeError> {
-        channel.confirm_sole_signature(&self.chain, block).await?;
+        let id = (block.number(), *block.hash());
+        channel.confirm_sole_signature(&self.chain, id).await?;
         if !self.ancestry.covers(block.number()) {
             self.chain.check(block)?;
             return Ok(());

@@ -231,7 +231,7 @@ impl Channel {
             .last_config
             .as_ref()
             .filter(|_| passed.first_quorum.is_some());
-        self.confirm(&genesis, [first_quorum, last_config], connection)
+        self.confirm(&genesis, [first_quorum, last_config], passed.links, connection)
             .await?;
         let block = passed
             .config

@@ -10,16 +10,15 @@ use configtx::bft;
 use configtx::chain_verify::ChainVerifier;
 use futures_util::StreamExt as _;
 use futures_util::stream::FuturesUnordered;
+use protos::BlockNumber;
 use protos::block::Hash;
-use protos::{BlockNumber, SealedBlock};
 use tokio::time::{sleep, timeout};
 
 use super::{Consensus, HEDGE_DELAY, too_few};
 use crate::Backoff;
 use crate::channel::{Channel, NodeError};
 use crate::connection::Connection;
-use crate::history::{self, HistoryError};
-use crate::verify::keys_for_block;
+use crate::history::{self, HistoryError, Links, has_sole_consenter};
 
 /// Delays between requests to an orderer that is unreachable or does not have a block yet.
 const HEADER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration::from_secs(1));
@@ -27,16 +26,12 @@ const HEADER_BACKOFF: Backoff = Backoff::new(Duration::from_millis(20), Duration
 /// The number and header hash of a block.
 type BlockId = (BlockNumber, Hash);
 
-fn has_sole_consenter(chain: &ChainVerifier) -> bool {
-    chain.has_signature_quorum() && chain.bundle().is_some_and(|config| keys_for_block(config) == 1)
-}
-
 impl Channel {
     /// Checks that f + 1 orderers have `block`, if `chain` has a sole BFT consenter and the channel has grown since.
     pub(crate) async fn confirm_sole_signature(
         self: &Arc<Self>,
         chain: &ChainVerifier,
-        block: &SealedBlock,
+        block: BlockId,
     ) -> Result<(), NodeError> {
         if has_sole_consenter(chain)
             && let Consensus::Bft {
@@ -44,8 +39,7 @@ impl Channel {
             } = Box::pin(self.certain_consensus()).await?
             && let needed @ 2.. = self.confirmations_among(consenters)
         {
-            let agreed = self.agreement((block.number(), *block.hash()), needed).await;
-            agreed.ok_or_else(too_few)??;
+            self.agreement(block, needed).await.ok_or_else(too_few)??;
         }
         Ok(())
     }
@@ -59,8 +53,8 @@ impl Channel {
     ) -> Result<(), NodeError> {
         let (mut claimed, reader) = (chain.clone(), self.reader(source));
         let passed = Box::pin(self.advance_unconfirmed(&mut claimed, last, &reader)).await?;
-        self.confirm(chain, [passed.last_config.as_ref(), Some(&claimed)], source)
-            .await?;
+        let states = [passed.last_config.as_ref(), Some(&claimed)];
+        self.confirm(chain, states, passed.links, source).await?;
         *chain = claimed;
         Ok(())
     }
@@ -70,12 +64,18 @@ impl Channel {
         &self,
         trusted: &ChainVerifier,
         claimed: [Option<&ChainVerifier>; 2],
+        links: Links,
         source: &Connection,
     ) -> Result<(), NodeError> {
+        let Some(last) = claimed.into_iter().flatten().next_back() else {
+            return Ok(());
+        };
+        let had_sole_consenter = has_sole_consenter(trusted) || links == Links::Forgeable;
+        let needs_agreement = had_sole_consenter && !has_sole_consenter(last);
         let mut known = trusted.tip().unwrap_or_default();
         for chain in claimed.into_iter().flatten() {
             let (block, needed) = (chain.tip().unwrap_or_default(), self.confirmations_needed(chain));
-            if needed > 1 && has_sole_consenter(trusted) && !has_sole_consenter(chain) {
+            if needed > 1 && needs_agreement {
                 self.agreement(block, needed).await.ok_or_else(too_few)??;
             } else if needed > 1 && block.0 > known.0.next() {
                 tokio::select! {

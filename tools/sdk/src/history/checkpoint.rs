@@ -8,7 +8,7 @@ use prost::Message;
 use protos::BlockNumber;
 use protos::block::Hash;
 
-use super::Milestones;
+use super::{Links, Milestones};
 use crate::consensus::VerifiedConfig;
 
 #[derive(Clone, Debug)]
@@ -66,6 +66,7 @@ impl Checkpoint {
             last_config: Some(chain.clone()),
             unlinked_migration: is_migration.then(|| self.block().1),
             migration: self.first_quorum.clone(),
+            links: Links::Binding,
             previous_config: None,
             config: Some(self),
         }

@@ -27,6 +27,7 @@ use protos::{BlockNumber, SealedBlock};
 
 use crate::consensus::VerifiedConfig;
 use crate::deliver::{BlockReader, DeliverError, Position, Resume, Seek};
+use crate::verify::keys_for_block;
 pub(crate) use checkpoint::Checkpoint;
 use checkpoint::FirstQuorum;
 pub(crate) use progress::Progress;
@@ -80,6 +81,21 @@ pub struct Milestones {
     /// that link, a single member could have forged it by replaying the real update at the number of a later config
     /// block.
     pub(crate) unlinked_migration: Option<Hash>,
+    pub(crate) links: Links,
+}
+
+/// What the hash links between the passed BFT blocks prove.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
+pub(crate) enum Links {
+    /// Each block needed several keys, so one member cannot link another history to them.
+    #[default]
+    Binding,
+    /// A sole consenter has signed a block. It can sign another history, and replay the later updates in it.
+    Forgeable,
+}
+
+pub(crate) fn has_sole_consenter(chain: &ChainVerifier) -> bool {
+    chain.has_signature_quorum() && chain.bundle().is_some_and(|config| keys_for_block(config) == 1)
 }
 
 impl Milestones {
@@ -87,6 +103,9 @@ impl Milestones {
     fn pass(&mut self, chain: &mut ChainVerifier, block: &SealedBlock) -> Result<(), HistoryError> {
         let needs_quorum = chain.has_signature_quorum();
         let is_linked = block.number() == chain.next();
+        if has_sole_consenter(chain) {
+            self.links = Links::Forgeable;
+        }
         jump(chain, block)?;
         let config = chain.check(block)?.map(|bundle| VerifiedConfig {
             block: block.clone(),

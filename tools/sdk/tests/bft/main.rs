@@ -23,6 +23,7 @@ use tokio::time::timeout;
 mod checkpoints;
 mod migration;
 mod readers;
+mod sole_consenter;
 
 /// The channel that the recorded blocks belong to.
 const CHANNEL: &str = "bft-four";
