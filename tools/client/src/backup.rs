@@ -17,7 +17,7 @@ use protos::block::Hash;
 use protos::block_file::{self, NUMBER_BYTES_MAX};
 use protos::wire::common::Block;
 use protos::{BlockNumber, SealedBlock};
-use sdk::verify::{ChainVerifier, VerifyError};
+use sdk::verify::{ChainVerifier, VerifyError, keys_for_block};
 
 /// A new copy is readable only by its owner, because the channel's policies decide who may read blocks.
 const FILE_MODE: u32 = 0o600;
@@ -175,10 +175,10 @@ impl BlockCopy {
         )))
     }
 
-    /// Whether the next block needs the signatures of a BFT quorum, so that no single orderer can forge it.
+    /// Whether the next block needs the signatures of several orderers, so that no single orderer can forge it.
     pub fn needs_quorum(&self) -> bool {
         let verifier = self.verifier.as_ref();
-        verifier.is_some_and(|verifier| verifier.bundle().orderer().has_signature_quorum())
+        verifier.is_some_and(|verifier| keys_for_block(verifier.bundle()) > 1)
     }
 
     /// Fails if `block` is a validly signed next block of another history of the channel.

@@ -113,6 +113,18 @@ async fn invalid_block_is_read_from_another_node() {
 }
 
 #[tokio::test(flavor = "multi_thread")]
+async fn former_sole_consenter_cannot_forge_a_backup() {
+    let network = Network::start().await;
+    let first = network.raft.bft_founded_by(1).with_data(1, "real");
+    let sole_again = first.with_consenters(4).with_data(1, "real").with_consenters(1);
+    let real = sole_again.clone().with_data(3, "real");
+    let real = real.with_consenters(4).with_data(1, "real").blocks;
+    let forged = sole_again.with_data(2, "forged").blocks;
+    network.serve(&[&forged[..], &real[forged.len()..]].concat(), &real);
+    network.assert_reads(&real);
+}
+
+#[tokio::test(flavor = "multi_thread")]
 async fn several_blocks_are_not_saved_to_one_file() {
     let network = Network::start().await;
     let (blocks, folder) = (

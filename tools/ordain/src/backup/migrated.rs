@@ -1,5 +1,5 @@
-//! Keeps forged blocks out of the copy of a channel that has migrated to BFT. Blocks before the migration carry a
-//! single signature, which any member can produce.
+//! Keeps forged blocks out of the copy of a BFT channel. Blocks before a migration, and those of a sole consenter, carry
+//! a single signature, which can be produced again later.
 
 use protos::{BlockNumber, SealedBlock};
 use sdk::{Blocks, Client};
@@ -16,7 +16,14 @@ pub(super) enum ProvenBlocks {
 }
 
 impl ProvenBlocks {
-    /// Returns block `number`, or `None` if the channel does not use BFT. Must be called for consecutive blocks.
+    /// Closes the stream, because the caller skips a block.
+    pub(super) fn skip(&mut self, client: &Client) {
+        if let Self::Open(_) = self {
+            *self = Self::Unopened(client.clone());
+        }
+    }
+
+    /// Returns block `number`, or `None` if the channel does not use BFT. Blocks are consecutive, except after a skip.
     pub(super) async fn get(&mut self, number: BlockNumber) -> Result<Option<SealedBlock>, Failure> {
         let next = async {
             if let Self::Unopened(client) = self {

@@ -139,7 +139,7 @@ impl Args {
 struct Nodes {
     source: BlockSource,
     timeouts: Timeouts,
-    /// Verifies blocks that precede a migration to BFT.
+    /// Verifies the blocks of a BFT channel that have a single signature.
     client: sdk::Client,
 }
 
@@ -241,6 +241,7 @@ impl Nodes {
                 .next(&mut stream, Position::Number(copy.next()), &mut wait)
                 .await?;
             let expected = if copy.needs_quorum() {
+                proven.skip(&self.client);
                 None
             } else {
                 // A wrong genesis file gets the more specific error.
