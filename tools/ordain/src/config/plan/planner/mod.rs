@@ -247,7 +247,7 @@ impl Planner<'_> {
             // A config with fewer consenters would stay in the chain. Only Raft needs it, for a new Raft ID.
             match arriving.iter().position(|new| is_at_same_address(old, new)) {
                 Some(index) if self.draft.latest().orderer().is_bft() => {
-                    self.replace(old, &arriving.remove(index))?
+                    self.replace(old, &arriving.remove(index))?;
                 }
                 _ => self.remove(old)?,
             }
