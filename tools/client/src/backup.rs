@@ -58,6 +58,20 @@ pub enum CopyError {
         /// Description of the problem.
         what: String,
     },
+    /// The file ends with an interrupted write, or with a corrupt length.
+    #[error(
+        "{} has no complete block after byte {offset}, and no node has supplied a block {next} that begins with the \
+         remaining bytes",
+        path.display()
+    )]
+    Incomplete {
+        /// Path of the copy.
+        path: PathBuf,
+        /// Offset after the last complete record.
+        offset: u64,
+        /// Number of the block that belongs there.
+        next: BlockNumber,
+    },
 }
 
 /// An open backup file of a channel's blocks.
@@ -168,11 +182,11 @@ impl BlockCopy {
         if self.tail.is_empty() {
             return Ok(());
         }
-        Err(self.broken(format_args!(
-            "the last {} bytes are not a complete block, and no node has supplied a block {} that begins with them",
-            self.tail.len(),
-            self.next()
-        )))
+        Err(CopyError::Incomplete {
+            path: self.path.clone(),
+            offset: self.end,
+            next: self.next(),
+        })
     }
 
     /// Whether the next block needs the signatures of several orderers, so that no single orderer can forge it.

@@ -147,6 +147,7 @@ async fn several_blocks_are_not_saved_to_one_file() {
         folder,
         "deliver -c connection.json --from 2 --to 2 --save one.block",
     );
+    succeed(folder, "deliver -c connection.json --save /dev/null");
     assert_eq!(fs::read(folder.join("one.block")).unwrap(), blocks[2].bytes()[..]);
 }
 

@@ -227,16 +227,19 @@ impl Args {
     }
 }
 
-/// A file holds one block, so each further block would replace the previous one.
+/// A file holds one block, so each further block would replace the previous one. A device or pipe replaces nothing.
 fn check_save(
     save: Option<&std::path::Path>,
     first: BlockNumber,
     last: Option<BlockNumber>,
 ) -> Result<(), Failure> {
+    let is_one_file =
+        |path: &std::path::Path| !path.to_string_lossy().contains("{}") && (path.is_file() || !path.exists());
     match save {
-        Some(path) if last != Some(first) && !path.to_string_lossy().contains("{}") => Err(Failure::new(
-            format!("cannot save several blocks to the one file {}", path.display()),
-        )
+        Some(path) if last != Some(first) && is_one_file(path) => Err(Failure::new(format!(
+            "cannot save several blocks to the one file {}",
+            path.display()
+        ))
         .hint("put {} in the name for the block number, or use ordain backup for one file")),
         _ => Ok(()),
     }

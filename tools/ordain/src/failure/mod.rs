@@ -286,6 +286,10 @@ fn copy(error: &CopyError) -> Failure {
         CopyError::InUse { .. } => {
             failure.hint("wait for the other backup to finish, then run the command again to resume")
         }
+        CopyError::Incomplete { offset, next, .. } => failure.hint(format!(
+            "run the command without --to while a node has block {next}. If it still fails, keep the file, which may \
+             contain later blocks, and continue with a copy of its first {offset} bytes"
+        )),
         CopyError::Broken { .. } | CopyError::Disk { .. } => failure,
     }
 }
