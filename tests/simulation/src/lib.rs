@@ -1,3 +1,4 @@
+#![cfg(feature = "testing")]
 //! Deterministic simulation of a whole cluster in one thread. One seed decides time, network, disks, faults and workload.
 //!
 //! | module | contents |
@@ -7,7 +8,6 @@
 //! | [`bft`] | the BFT core with Byzantine members |
 //! | [`invariants`] | the checked properties |
 
-#![cfg(feature = "testing")]
 // A module with submodules is stored as NAME/mod.rs.
 #![warn(clippy::self_named_module_files)]
 
