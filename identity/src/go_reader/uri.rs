@@ -19,7 +19,7 @@ pub(super) fn reads(text: &str) -> bool {
     has_valid_escapes(rest) && rest.strip_prefix("//").is_none_or(has_host)
 }
 
-/// Returns true for an absolute URI that relies on none of the leniency of [`reads`].
+/// Returns true for an absolute URI that relies on none of the leniency of `reads`.
 pub fn is_plain(text: &str) -> bool {
     let (scheme, rest) = text.split_once(':').unwrap_or_default();
     let authority = rest

@@ -156,7 +156,7 @@ impl IdemixMsp {
     }
 }
 
-/// Returns the start of the curve name in an `IdemixMSPConfig`, unless the name is empty or [`CURVE`].
+/// Returns the start of the curve name in an `IdemixMSPConfig`, unless the name is empty or `CURVE`.
 pub fn other_curve(encoded: &[u8]) -> Option<String> {
     let name = contents(encoded, CURVE_ID).last()?;
     let start = &name[..name.len().min(CURVE_NAME_BYTES_MAX)];
