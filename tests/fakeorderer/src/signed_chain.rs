@@ -193,7 +193,7 @@ impl SignedChain {
         blocks
     }
 
-    /// Appends a single-entry block. The block has one signature under Raft, and those of a quorum under BFT.
+    /// Appends a single-entry block. The block has one signature under Raft, and a quorum's signatures under BFT.
     pub fn append(&mut self, entry: Bytes) {
         let tip = self.blocks.last().unwrap();
         let number = tip.number().next();

@@ -91,7 +91,7 @@ pub struct BlockCopy {
     configs: Vec<SealedBlock>,
 }
 
-/// What a file contains at the start of a record.
+/// The result of reading one record.
 enum Record {
     /// A block, and the offset of the next record.
     Complete(SealedBlock, u64),

@@ -34,7 +34,7 @@ pub(crate) struct Copies {
     last_hash: Option<Hash>,
 }
 
-/// What a node has of a range of blocks.
+/// The state of a range of blocks on one node.
 #[derive(Clone, Copy)]
 enum Blocks {
     /// The node serves them.

@@ -109,7 +109,7 @@ struct OwnStanding {
     excused_until: u64,
 }
 
-/// What a member knows about its link to the leader in this run.
+/// The state of a member's link to the leader in this run.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 enum Link {
     /// No leader has heard this run yet. A list alone does not prove that, because it may describe the previous run.

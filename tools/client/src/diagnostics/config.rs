@@ -41,7 +41,7 @@ pub fn findings(config: &Bundle) -> Vec<Finding> {
     findings
 }
 
-/// The operators of a Raft channel have chosen to trust each node, but those of a BFT channel have not.
+/// The operators of a Raft channel have chosen to trust each node, but the operators of a BFT channel have not.
 fn too_few_consenters(config: &Bundle, location: &str) -> Option<Finding> {
     (config.orderer().has_signature_quorum() && keys_for_proof(config) == 1).then(|| {
         let forged = if keys_for_block(config) == 1 {

@@ -1,4 +1,4 @@
-//! Keeps forged blocks out of the copy of a BFT channel. Blocks before a migration, and those of a sole consenter, carry
+//! Keeps forged blocks out of the copy of a BFT channel. Blocks before a migration, and a sole consenter's blocks, carry
 //! a single signature, which can be produced again later.
 
 use protos::{BlockNumber, SealedBlock};

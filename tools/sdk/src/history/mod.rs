@@ -84,7 +84,7 @@ pub struct Milestones {
     pub(crate) links: Links,
 }
 
-/// What the hash links between the passed BFT blocks prove.
+/// The reliability of the hash links between the passed BFT blocks.
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(crate) enum Links {
     /// Each block needed several keys, so one member cannot link another history to them.
