@@ -5,7 +5,8 @@
 //! preflight ─▶ conditions before ─▶ send ─▶ conditions after
 //! ```
 
-pub(super) mod conditions;
+pub(crate) mod conditions;
+pub(super) mod route;
 
 use std::time::Duration;
 
@@ -15,12 +16,12 @@ use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
 use self::conditions::{After, Before, Kind, Options, conditions};
-use super::preflight::{Preflight, new_config};
-use super::replacement::{self, Successor};
-use super::restarts::{History, Restarts};
-use super::route::{Receipt, Route};
-use super::verdict::Usage;
-use super::{bft_nodes, votes};
+use self::route::{Receipt, Route};
+use super::checks::preflight::{Preflight, new_config};
+use super::checks::replacement::{self, Successor};
+use super::checks::restarts::{History, Restarts};
+use super::checks::verdict::Usage;
+use super::checks::{bft_nodes, votes};
 use crate::connect::{is_same_address, wait_for};
 use crate::lookup::channels::listeners;
 use crate::lookup::session::Session;
@@ -37,7 +38,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) arrivals: &'a [(&'a Watch, Option<&'a str>)],
 }
 
-pub(super) enum Outcome {
+pub(crate) enum Outcome {
     Sent,
     /// The step adds the consenter at this address, and only its admin listener shows whether it has caught up.
     LeftToOperator(String),
@@ -71,7 +72,7 @@ impl Executor<'_> {
     }
 
     /// Applies `update` to `current`. Calls `on_sent` as soon as it is submitted, because the later waits can fail.
-    pub(super) async fn run_step(
+    pub(crate) async fn run_step(
         &self,
         current: &Bundle,
         update: &UpdateEnvelope,
@@ -205,7 +206,7 @@ impl Executor<'_> {
 }
 
 /// Joins the operator's node to the session's channel, and waits until it has the blocks.
-pub(super) async fn catch_up(
+pub(crate) async fn catch_up(
     session: &Session,
     node: &Address,
     admin: &AdminClient,

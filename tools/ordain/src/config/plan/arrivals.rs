@@ -10,15 +10,15 @@ use protos::wire::common::Consenter;
 use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
+use crate::config::checks::replacement::new_address;
 use crate::config::executor::conditions::Kind;
-use crate::config::replacement::new_address;
 use crate::connect::{is_own_node, is_same_address};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::lookup::session::Session;
 use crate::membership::Watch;
 
 #[derive(Default)]
-pub(super) struct Arrivals {
+pub(crate) struct Arrivals {
     nodes: Vec<Arrival>,
     /// The consenters that the steps remove, or move to another address.
     departed: Vec<Consenter>,
@@ -52,7 +52,7 @@ impl Arrival {
 }
 
 impl Arrivals {
-    pub(super) async fn find(
+    pub(crate) async fn find(
         sequence: &Sequence,
         session: &Session,
         current: &Arc<Bundle>,
@@ -86,13 +86,13 @@ impl Arrivals {
         })
     }
 
-    pub(super) fn kind(&self) -> Kind {
+    pub(crate) fn kind(&self) -> Kind {
         let replacement = self.nodes.first().filter(|_| self.is_replacement);
         replacement.map_or(Kind::Plan, |one| Kind::Replacement(address(&one.entry)))
     }
 
     /// Whether the steps up to `current` have removed the node at `node`.
-    pub(super) fn has_removed(&self, node: &str, current: &Bundle) -> bool {
+    pub(crate) fn has_removed(&self, node: &str, current: &Bundle) -> bool {
         let consenters = entries(current);
         let is_gone = |old: &&Consenter| {
             !consenters
@@ -106,19 +106,19 @@ impl Arrivals {
     }
 
     /// Whether one of the operator's nodes has left the address that `current` has for it.
-    pub(super) fn is_moving(&self, current: &Bundle) -> bool {
+    pub(crate) fn is_moving(&self, current: &Bundle) -> bool {
         self.nodes
             .iter()
             .any(|one| one.own_former().is_some() && !one.is_in(current))
     }
 
-    pub(super) fn changed_addresses(&self) -> impl Iterator<Item = String> {
+    pub(crate) fn changed_addresses(&self) -> impl Iterator<Item = String> {
         let arrived = self.nodes.iter().map(|one| &one.entry);
         arrived.chain(&self.departed).map(address)
     }
 
     /// Waits for the operator's nodes that `current` lacks, so that a stopped node does not leave the plan half done.
-    pub(super) async fn wait_until_running(
+    pub(crate) async fn wait_until_running(
         &self,
         current: &Bundle,
         timeout: Duration,
@@ -136,7 +136,7 @@ impl Arrivals {
     }
 
     /// Fails if the plan would stop after a move that it cannot confirm. Further changes need that even with `no_wait`.
-    pub(super) async fn require_confirmable(&self, current: &Bundle, no_wait: bool) -> Result<(), Failure> {
+    pub(crate) async fn require_confirmable(&self, current: &Bundle, no_wait: bool) -> Result<(), Failure> {
         if no_wait && self.nodes.len() == 1 && self.departed.len() == 1 {
             return Ok(());
         }
@@ -149,12 +149,12 @@ impl Arrivals {
     }
 
     /// Returns the nodes that `current` already has, each with its former address if the operator has moved it.
-    pub(super) fn in_config(&self, current: &Bundle) -> Vec<(&Watch, Option<&str>)> {
+    pub(crate) fn in_config(&self, current: &Bundle) -> Vec<(&Watch, Option<&str>)> {
         let arrived = self.nodes.iter().filter(|one| one.is_in(current));
         arrived.map(|one| (&one.node, one.own_former())).collect()
     }
 
-    pub(super) async fn wait_for_votes(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
+    pub(crate) async fn wait_for_votes(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
         for one in &self.nodes {
             if self.is_replacement || (one.is_own && one.is_in(current)) {
                 one.confirm(current, timeout).await?;

@@ -12,14 +12,15 @@ use identity::SigningIdentity;
 use super::describe;
 use super::nodes::is_read_only;
 use super::sequence::{Sequence, Step};
-use crate::config::maintenance::how_to_leave;
-use crate::config::preflight::{Access, Preflight};
-use crate::config::report::Report;
-use crate::config::restarts::{DEMAND, History, Restarts};
-use crate::config::show::ShowArgs;
-use crate::config::verdict::Usage;
-use crate::config::votes::Evidence;
-use crate::config::{bft_nodes, review, votes};
+use crate::config::checks::preflight::{Access, Preflight};
+use crate::config::checks::restarts::{DEMAND, History, Restarts};
+use crate::config::checks::verdict::Usage;
+use crate::config::checks::votes::Evidence;
+use crate::config::checks::{bft_nodes, votes};
+use crate::config::commands::maintenance::how_to_leave;
+use crate::config::review;
+use crate::config::review::report::Report;
+use crate::config::review::show::ShowArgs;
 use crate::lookup::session::{Login, Session};
 use crate::organisation::Directory;
 use crate::peers::gateway::Orderers;
@@ -27,7 +28,7 @@ use crate::warnings::{printed, warn, warn_once};
 use crate::{Failure, output, peers, shares};
 
 /// The reader of a review.
-pub(super) enum Reader {
+pub(crate) enum Reader {
     Author,
     /// Submits the plan for these organisations, which have reviewed a channel's steps if they have signed the last
     /// one. Anyone can append a step to a signed plan.
@@ -35,20 +36,20 @@ pub(super) enum Reader {
     Reviewer,
 }
 
-pub(super) struct Checks<'a> {
-    pub(super) reader: Reader,
-    pub(super) preflight: Preflight,
-    pub(super) restarts: Restarts,
-    pub(super) show: &'a ShowArgs,
+pub(crate) struct Checks<'a> {
+    pub(crate) reader: Reader,
+    pub(crate) preflight: Preflight,
+    pub(crate) restarts: Restarts,
+    pub(crate) show: &'a ShowArgs,
     /// How long to wait for inactive consenters. With `None`, nodes that are not ready only cause a warning, because a
     /// signer need not be able to reach them all.
-    pub(super) wait_max: Option<Duration>,
+    pub(crate) wait_max: Option<Duration>,
 }
 
 impl Checks<'_> {
     /// Shows and checks each step against the config that the earlier steps produce, because a plan may be abandoned after
     /// any of them. `session` is `None` for a config from a file that the operator trusts. Also returns the whole review as text.
-    pub(super) async fn run(
+    pub(crate) async fn run(
         &self,
         sequence: &Sequence,
         steps: &[Step],
@@ -116,7 +117,7 @@ impl Checks<'_> {
     }
 
     /// Returns the positions of the steps before which the peers must restart.
-    pub(super) async fn restarts(&self, steps: &[Step], session: Option<&Session>) -> Vec<usize> {
+    pub(crate) async fn restarts(&self, steps: &[Step], session: Option<&Session>) -> Vec<usize> {
         let Some(first) = steps.first() else {
             return Vec::new();
         };
@@ -204,20 +205,20 @@ fn warn_about_result(steps: &[Step]) {
 }
 
 /// Adds advice to a failure that occurs before the first of `steps` is sent.
-pub(super) fn advise(failure: Failure, steps: &[Step]) -> Failure {
+pub(crate) fn advise(failure: Failure, steps: &[Step]) -> Failure {
     match steps.first() {
         Some(first) => failure.append(&how_to_leave(&first.before)),
         None => failure,
     }
 }
 
-pub(super) fn uses_maintenance(steps: &[Step]) -> bool {
+pub(crate) fn uses_maintenance(steps: &[Step]) -> bool {
     let mut configs = steps.iter().flat_map(|step| [&step.before, &step.after]);
     configs.any(|config| is_on(config.orderer()))
 }
 
 /// Returns the login that submits `steps`. Fails if it would lose its access to the channel halfway.
-pub(super) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Result<Login, Failure> {
+pub(crate) fn sender(login: &Login, sequence: &Sequence, steps: &[Step]) -> Result<Login, Failure> {
     let orderer = login.clone().into_orderer();
     let node = steps.first().and_then(|first| as_node(login, &first.before));
     let login = if uses_maintenance(steps) {
@@ -259,7 +260,7 @@ fn as_node(login: &Login, config: &Bundle) -> Option<Login> {
 
 /// Returns the connection file's own login if only that can read `config`. A node that has sent the removal of its
 /// orderer group cannot read the resulting block.
-pub(super) fn observer(sender: &Login, config: &Bundle) -> Option<Login> {
+pub(crate) fn observer(sender: &Login, config: &Bundle) -> Option<Login> {
     let can_read = |login: &Login| {
         let identity = login.file.signing_identity();
         identity.is_ok_and(|identity| satisfies(config, &identity, readers_path(config.orderer())))

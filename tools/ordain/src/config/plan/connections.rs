@@ -23,15 +23,15 @@ use crate::{Failure, files, output};
 
 /// The result of a completed plan.
 #[derive(Default)]
-pub(super) struct Effect {
+pub(crate) struct Effect {
     /// The addresses of the consenters that have come or gone.
-    pub(super) changed: Vec<String>,
+    pub(crate) changed: Vec<String>,
     /// The current configs of the plan's channels.
-    pub(super) configs: Vec<Arc<Bundle>>,
+    pub(crate) configs: Vec<Arc<Bundle>>,
 }
 
 /// `path` is the connection file of `login`. It is written last, so that a repeated command completes the other files.
-pub(super) async fn refresh(path: Option<&Path>, login: &Login, mut effect: Effect) -> Result<(), Failure> {
+pub(crate) async fn refresh(path: Option<&Path>, login: &Login, mut effect: Effect) -> Result<(), Failure> {
     let Some(path) = path else {
         return Ok(());
     };

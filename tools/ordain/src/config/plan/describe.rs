@@ -26,7 +26,7 @@ const MSP_ENTRIES: [&str; 6] = [
     "revocation list",
 ];
 
-pub(super) fn step(before: &Bundle, after: &Bundle) -> String {
+pub(crate) fn step(before: &Bundle, after: &Bundle) -> String {
     let mut parts = [members(before, after), consenters(before, after)].concat();
     let changes_shares = !parts.is_empty();
     let [was_on, is_on] = [before, after].map(|config| maintenance::is_on(config.orderer()));
@@ -47,7 +47,7 @@ pub(super) fn step(before: &Bundle, after: &Bundle) -> String {
 }
 
 /// Describes the effects that a signer could overlook among the changes.
-pub(super) fn warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
+pub(crate) fn warnings(before: &Bundle, after: &Bundle) -> Vec<String> {
     let mut warnings = Vec::new();
     for id in after.msps().msp_ids() {
         if is_read_only(after, id) && orderer_org(after, id).is_some() && orderer_org(before, id).is_none() {

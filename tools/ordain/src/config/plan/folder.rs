@@ -25,7 +25,7 @@ after any of them. With ordain, run ordain config sign or ordain config submit o
 ";
 
 /// Returns the folder that belongs to the plan at `path`. A step in a folder has none of its own, and neither has a pipe.
-pub(super) fn of_plan(path: &Path) -> Result<Option<PathBuf>, Failure> {
+pub(crate) fn of_plan(path: &Path) -> Result<Option<PathBuf>, Failure> {
     if path.is_dir() {
         return Ok(Some(path.to_owned()));
     }
@@ -73,7 +73,7 @@ fn read_step(path: &Path) -> Result<UpdateEnvelope, Failure> {
 }
 
 /// Fails if a step is missing, because the rest would pass as a shorter plan.
-pub(super) fn read(folder: &Path) -> Result<Vec<UpdateEnvelope>, Failure> {
+pub(crate) fn read(folder: &Path) -> Result<Vec<UpdateEnvelope>, Failure> {
     let files = step_files(folder)?;
     let expected = (1..=files.len()).map(|number| Some((number, files.len())));
     if files.is_empty() || !files.iter().map(|path| position(path)).eq(expected) {
@@ -87,7 +87,7 @@ pub(super) fn read(folder: &Path) -> Result<Vec<UpdateEnvelope>, Failure> {
 }
 
 /// Adds the signatures that `folder` has for the same updates. It may be absent, or belong to an earlier plan.
-pub(super) fn collect_signatures(folder: &Path, sequences: &mut [Sequence]) -> Result<(), Failure> {
+pub(crate) fn collect_signatures(folder: &Path, sequences: &mut [Sequence]) -> Result<(), Failure> {
     if !folder.is_dir() {
         return Ok(());
     }
@@ -102,7 +102,7 @@ pub(super) fn collect_signatures(folder: &Path, sequences: &mut [Sequence]) -> R
 }
 
 /// `review` describes the steps.
-pub(super) fn write_steps(folder: &Path, sequences: &[Sequence], review: &str) -> Result<(), Failure> {
+pub(crate) fn write_steps(folder: &Path, sequences: &[Sequence], review: &str) -> Result<(), Failure> {
     fs::create_dir_all(folder).map_err(|error| Failure::file(folder, &error))?;
     let mut outdated = step_files(folder)?;
     let total: usize = sequences.iter().map(|sequence| sequence.updates.len()).sum();
@@ -123,7 +123,7 @@ pub(super) fn write_steps(folder: &Path, sequences: &[Sequence], review: &str) -
     write_summary(folder, &format!("{summary}\n{review}"))
 }
 
-pub(super) fn write_channel(folder: &Path, channel: &NewChannel) -> Result<(), Failure> {
+pub(crate) fn write_channel(folder: &Path, channel: &NewChannel) -> Result<(), Failure> {
     write_steps(folder, &[], "")?;
     let name = format!("{}.block", channel.id());
     write_entry(folder, &name, channel.genesis.bytes())?;

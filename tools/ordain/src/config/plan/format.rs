@@ -19,7 +19,7 @@ use crate::config::file;
 use crate::{Failure, output};
 
 /// The content of a path that the operator has specified.
-pub(in crate::config) enum Document {
+pub(crate) enum Document {
     Plan(Plan),
     Other(Bytes),
 }
@@ -41,7 +41,7 @@ fn is_plan(content: &[u8]) -> bool {
 
 impl Plan {
     /// Reads a plan's folder, or its file together with the signatures in the folder beside it.
-    pub(in crate::config) fn read(path: &Path) -> Result<Document, Failure> {
+    pub(crate) fn read(path: &Path) -> Result<Document, Failure> {
         if path.is_dir() {
             let sequences = Sequence::by_channel(folder::read(path)?);
             return Ok(Document::Plan(Self::Updates(
@@ -106,7 +106,7 @@ impl Plan {
     }
 
     /// Writes the file, unless `path` is the plan's folder, and then the folder. `review` describes the steps.
-    pub(super) fn write(&self, path: &Path, review: &str) -> Result<(), Failure> {
+    pub(crate) fn write(&self, path: &Path, review: &str) -> Result<(), Failure> {
         if !(path.is_dir() && matches!(self, Self::Updates(_))) {
             file::write(path, &self.encode()?)?;
         }

@@ -17,7 +17,7 @@ use crate::lookup::channels::{in_time, listeners};
 use crate::warnings::warn;
 
 /// Returns the organisation of `file`, without CAs, and with the nodes whose admin listeners report their certificates.
-pub(super) async fn member(
+pub(crate) async fn member(
     file: &ConnectionFile,
     configs: &[Arc<Bundle>],
     removed: &[String],

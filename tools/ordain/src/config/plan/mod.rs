@@ -15,24 +15,22 @@
 //! | `nodes` | the identity and the organisation of a node |
 //! | `planner` | the steps that make a channel agree with a member file |
 //! | `retirement` | the revocation of a removed node |
-//! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
+//! | `listed_nodes` | the nodes of an operator without a member file |
 //! | `new_channel` | the genesis block of another channel |
 
 mod arrivals;
 mod checks;
-mod connections;
+pub(super) mod connections;
 mod describe;
 mod folder;
 mod format;
-mod listed_nodes;
-pub(super) mod members;
-pub(super) mod new_channel;
-mod nodes;
-mod planner;
-mod retirement;
-pub(super) mod sequence;
-pub(super) mod update_member;
-pub(super) mod updates;
+pub(super) mod listed_nodes;
+pub(crate) mod new_channel;
+pub(super) mod nodes;
+pub(super) mod planner;
+pub(super) mod retirement;
+pub(crate) mod sequence;
+pub(crate) mod updates;
 
 use std::path::Path;
 
@@ -40,30 +38,30 @@ use configtx::Bundle;
 use identity::SigningIdentity;
 use serde_json::Value;
 
-use super::preflight::Preflight;
+use super::checks::preflight::Preflight;
+use super::commands::task::Submission;
+use super::review::show::ShowArgs;
 use super::review::{self, Source};
-use super::show::ShowArgs;
 use super::signers::{self, SignAs};
-use super::task::Submission;
 use crate::lookup::session::Login;
 use crate::{Failure, output};
-pub(super) use format::Document;
+pub(crate) use format::Document;
 use new_channel::NewChannel;
 use sequence::Sequence;
 
-pub(super) enum Plan {
+pub(crate) enum Plan {
     Updates(Vec<Sequence>),
     NewChannel(Box<NewChannel>),
 }
 
 impl Plan {
-    pub(super) async fn explain(mut self, source: &Source<'_>, show: &ShowArgs) -> Result<(), Failure> {
+    pub(crate) async fn explain(mut self, source: &Source<'_>, show: &ShowArgs) -> Result<(), Failure> {
         let lenient = Preflight { allow_lockout: true };
         output::summary(&self.review(source, None, lenient, show).await?.0)
     }
 
     /// Shows, checks and signs the plan, and writes it to `path`.
-    pub(super) async fn sign(
+    pub(crate) async fn sign(
         mut self,
         path: &Path,
         source: &Source<'_>,
@@ -75,7 +73,7 @@ impl Plan {
     }
 
     /// Like [`sign`](Self::sign), but returns the JSON result.
-    pub(super) async fn add_signatures(
+    pub(crate) async fn add_signatures(
         &mut self,
         path: &Path,
         source: &Source<'_>,
@@ -109,7 +107,7 @@ impl Plan {
     }
 
     /// `path` is the connection file of `login`, if it has one.
-    pub(super) async fn submit(
+    pub(crate) async fn submit(
         self,
         login: &Login,
         path: Option<&Path>,
@@ -132,13 +130,13 @@ impl Plan {
 }
 
 /// The identities that sign a plan: those of `--sign-as`, or else those of the connection file.
-pub(super) enum Signers<'a> {
+pub(crate) enum Signers<'a> {
     Named(&'a [SignAs]),
     Default(&'a Login),
 }
 
 impl<'a> Signers<'a> {
-    pub(super) fn new(named: &'a [SignAs], login: &'a Login) -> Self {
+    pub(crate) fn new(named: &'a [SignAs], login: &'a Login) -> Self {
         if named.is_empty() {
             Self::Default(login)
         } else {

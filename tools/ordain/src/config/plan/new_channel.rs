@@ -23,9 +23,10 @@ use serde_json::{Value, json};
 use super::planner::{self, Context};
 use super::sequence::{Draft, root};
 use super::{Plan, Signers};
-use crate::config::creation::msps::lacks_revocations;
+use crate::config::commands::creation::msps::lacks_revocations;
 use crate::config::review::{self, Current, Source};
-use crate::config::{Preflight, SignAs, report, terminal};
+use crate::config::review::{report, terminal};
+use crate::config::{Preflight, SignAs};
 use crate::config_block::{config_in_block, new_genesis};
 use crate::joining::join_own_nodes;
 use crate::lookup::channels::msp_groups;
@@ -36,17 +37,17 @@ use crate::{Failure, output, shares};
 /// No protobuf message begins with a zero byte, so an approval cannot be reused as a signature of anything else.
 const APPROVAL_PREFIX: &str = "\0ordain channel plan 1\0";
 
-pub(in crate::config) struct NewChannel {
+pub(crate) struct NewChannel {
     /// The existing channel.
-    pub(super) from: ChannelId,
-    pub(super) genesis: SealedBlock,
-    pub(super) approvals: Vec<Approval>,
+    pub(crate) from: ChannelId,
+    pub(crate) genesis: SealedBlock,
+    pub(crate) approvals: Vec<Approval>,
     config: Bundle,
 }
 
-pub(super) struct Approval {
-    pub(super) identity: Bytes,
-    pub(super) signature: Bytes,
+pub(crate) struct Approval {
+    pub(crate) identity: Bytes,
+    pub(crate) signature: Bytes,
 }
 
 /// Writes the signed plan for a copy of channel `from` without some of its members, and returns its genesis block.
@@ -91,7 +92,7 @@ fn rebuild(given: &SealedBlock, config: &Bundle) -> Option<SealedBlock> {
 }
 
 impl NewChannel {
-    pub(super) fn new(from: ChannelId, genesis: Bytes) -> Result<Self, Failure> {
+    pub(crate) fn new(from: ChannelId, genesis: Bytes) -> Result<Self, Failure> {
         let genesis = SealedBlock::from_bytes(genesis)?;
         let config = config_in_block(&genesis)?;
         if genesis.number().0 != 0 || *config.channel_id() == from {
@@ -112,7 +113,7 @@ impl NewChannel {
         })
     }
 
-    pub(super) fn id(&self) -> &ChannelId {
+    pub(crate) fn id(&self) -> &ChannelId {
         self.config.channel_id()
     }
 
@@ -120,7 +121,7 @@ impl NewChannel {
         self.config.msps().msp_ids().map(plain).collect()
     }
 
-    pub(super) fn description(&self) -> String {
+    pub(crate) fn description(&self) -> String {
         format!(
             "new channel {}, copied from {}: {}\nmembers: {}\ngenesis hash: {}",
             self.id(),
@@ -158,7 +159,7 @@ impl NewChannel {
     }
 
     /// Shows the plan, after adding the approvals of `signers`. Without them, a missing config is an error.
-    pub(super) async fn review_with(
+    pub(crate) async fn review_with(
         &mut self,
         source: &Source<'_>,
         signers: Option<&Signers<'_>>,
@@ -267,7 +268,7 @@ impl NewChannel {
         )
     }
 
-    pub(super) async fn submit(&self, login: &Login, yes: bool) -> Result<Value, Failure> {
+    pub(crate) async fn submit(&self, login: &Login, yes: bool) -> Result<Value, Failure> {
         let existing = Source::Nodes(login).config(&self.from).await?;
         let mut review = self.review(&existing)?;
         let channel = self.config.channel_id();

@@ -9,29 +9,29 @@ use super::sequence::root;
 use crate::shares::owners;
 
 /// A Raft consenter whose CA no organisation lists may belong to any of them.
-pub(super) fn may_own(config: &Bundle, entry: &Consenter, msp_id: &str) -> bool {
+pub(crate) fn may_own(config: &Bundle, entry: &Consenter, msp_id: &str) -> bool {
     let owners = owners(config, entry);
     owners.is_empty() || owners.contains(msp_id)
 }
 
 /// Returns the endpoints of all organisations.
-pub(super) fn endpoints(config: &Bundle) -> impl Iterator<Item = &String> {
+pub(crate) fn endpoints(config: &Bundle) -> impl Iterator<Item = &String> {
     let organisations = config.orderer().organizations.values();
     organisations.flat_map(|org| &org.endpoints)
 }
 
-pub(super) fn orderer_org<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a OrdererOrg> {
+pub(crate) fn orderer_org<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a OrdererOrg> {
     let mut organisations = config.orderer().organizations.values();
     organisations.find(|org| org.msp_id == msp_id)
 }
 
 /// Returns the name of the member's application group.
-pub(super) fn application_name<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a str> {
+pub(crate) fn application_name<'a>(config: &'a Bundle, msp_id: &str) -> Option<&'a str> {
     let mut organisations = config.application()?.organizations.values();
     Some(&organisations.find(|org| org.msp_id == msp_id)?.name)
 }
 
-pub(super) fn is_read_only(config: &Bundle, msp_id: &str) -> bool {
+pub(crate) fn is_read_only(config: &Bundle, msp_id: &str) -> bool {
     let root = root(config);
     let group = application_name(config, msp_id)
         .and_then(|name| root.groups.get(keys::APPLICATION)?.groups.get(name));
@@ -39,7 +39,7 @@ pub(super) fn is_read_only(config: &Bundle, msp_id: &str) -> bool {
 }
 
 /// Describes a node as a BFT entry, which has all of its certificates.
-pub(super) fn as_entry(node: &MemberNode, msp_id: &str) -> Consenter {
+pub(crate) fn as_entry(node: &MemberNode, msp_id: &str) -> Consenter {
     Consenter {
         id: 0,
         host: node.address.host().to_owned(),

@@ -17,32 +17,32 @@ use sdk::ConnectionFile;
 
 use super::nodes::{as_entry, is_read_only, may_own, orderer_org};
 use super::sequence::Draft;
-use crate::config::revocation::Revocation;
+use crate::config::commands::revocation::Revocation;
 use crate::connect::includes;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::channels::{in_time, listeners, msp_settings};
 use crate::organisation::Directory;
 use crate::{Failure, ca_chain};
 
-pub(super) struct Retirement<'a> {
+pub(crate) struct Retirement<'a> {
     /// The organisation, without the nodes that its directory lists at the `removed` addresses.
-    pub(super) member: &'a Member,
-    pub(super) removed: &'a [String],
+    pub(crate) member: &'a Member,
+    pub(crate) removed: &'a [String],
     /// The organisation's directory, if the command runs there.
-    pub(super) directory: Option<&'a Directory>,
+    pub(crate) directory: Option<&'a Directory>,
     /// The consenters of the plan's channels before the plan.
-    pub(super) before: Vec<Consenter>,
+    pub(crate) before: Vec<Consenter>,
     /// The entries that these channels have had earlier, newest first.
-    pub(super) former: Vec<Consenter>,
+    pub(crate) former: Vec<Consenter>,
     /// The known consenters of the channels that `--channels` omits.
-    pub(super) unselected: Vec<Consenter>,
+    pub(crate) unselected: Vec<Consenter>,
     /// Whether the plan may omit one of the member's channels.
-    pub(super) is_partial: bool,
+    pub(crate) is_partial: bool,
 }
 
 impl Retirement<'_> {
     /// Appends the revocations to `drafts`, and returns the steps that remain for the operator.
-    pub(super) async fn plan(
+    pub(crate) async fn plan(
         &self,
         drafts: &mut [Draft],
         file: &ConnectionFile,
@@ -184,7 +184,7 @@ impl Retirement<'_> {
 }
 
 /// Returns the organisation's revocation lists in `configs`.
-pub(super) fn published_lists<'a>(
+pub(crate) fn published_lists<'a>(
     directory: &Directory,
     configs: impl Iterator<Item = &'a Bundle>,
 ) -> Vec<RevocationList> {

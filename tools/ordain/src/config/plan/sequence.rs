@@ -15,7 +15,8 @@ use prost::Message as _;
 use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
-use crate::config::{maintenance, preflight, task};
+use crate::config::checks::preflight;
+use crate::config::commands::{maintenance, task};
 use crate::lookup::history::find_config;
 use crate::lookup::session::Session;
 use crate::membership::Transition;
@@ -25,20 +26,20 @@ use crate::{Failure, consenters};
 /// after Fabric's tools have signed it and rebuilt its envelope.
 const STEP_MARK: &str = "plan-step";
 
-pub(in crate::config) struct Sequence {
-    pub(super) channel: ChannelId,
-    pub(super) updates: Vec<UpdateEnvelope>,
+pub(crate) struct Sequence {
+    pub(crate) channel: ChannelId,
+    pub(crate) updates: Vec<UpdateEnvelope>,
 }
 
 /// An update that has not been applied yet.
-pub(super) struct Step {
-    pub(super) index: usize,
-    pub(super) before: Arc<Bundle>,
-    pub(super) after: Arc<Bundle>,
+pub(crate) struct Step {
+    pub(crate) index: usize,
+    pub(crate) before: Arc<Bundle>,
+    pub(crate) after: Arc<Bundle>,
 }
 
 impl Step {
-    pub(super) fn transition(&self) -> Transition<'_> {
+    pub(crate) fn transition(&self) -> Transition<'_> {
         Transition {
             before: &self.before,
             after: &self.after,
@@ -47,7 +48,7 @@ impl Step {
 }
 
 impl Sequence {
-    pub(super) fn by_channel(all: Vec<UpdateEnvelope>) -> Result<Vec<Self>, Failure> {
+    pub(crate) fn by_channel(all: Vec<UpdateEnvelope>) -> Result<Vec<Self>, Failure> {
         let mut channels = BTreeMap::<_, Vec<_>>::new();
         for update in all {
             channels.entry(update.channel().clone()).or_default().push(update);
@@ -63,12 +64,12 @@ impl Sequence {
             .collect())
     }
 
-    pub(super) fn name(&self, index: usize) -> String {
+    pub(crate) fn name(&self, index: usize) -> String {
         format!("{}, step {} of {}", self.channel, index + 1, self.updates.len())
     }
 
     /// Returns the number of steps that `current` already contains.
-    pub(super) fn applied(&self, current: &Bundle) -> usize {
+    pub(crate) fn applied(&self, current: &Bundle) -> usize {
         let is_applied = |update: &UpdateEnvelope| is_in_effect(update, current).unwrap_or(false);
         self.updates
             .iter()
@@ -78,7 +79,7 @@ impl Sequence {
 
     /// Returns the configs before the first step and after the last one, even if steps are already applied. Returns
     /// `None` if they were applied long ago.
-    pub(super) async fn span(
+    pub(crate) async fn span(
         &self,
         session: &Session,
         current: &Arc<Bundle>,
@@ -101,7 +102,7 @@ impl Sequence {
 
     /// Returns the remaining steps. Fails if nodes would accept one of them early, because the resulting config would
     /// not have been reviewed.
-    pub(super) fn pending(&self, current: impl Into<Arc<Bundle>>) -> Result<Vec<Step>, Failure> {
+    pub(crate) fn pending(&self, current: impl Into<Arc<Bundle>>) -> Result<Vec<Step>, Failure> {
         let current = current.into();
         let advice = maintenance::how_to_leave(&current);
         self.steps_from(current)
@@ -149,7 +150,7 @@ impl Sequence {
     }
 }
 
-pub(super) fn is_step(update: &UpdateEnvelope) -> bool {
+pub(crate) fn is_step(update: &UpdateEnvelope) -> bool {
     read_set(update).is_ok_and(|read_set| read_set.mod_policy == STEP_MARK)
 }
 
@@ -185,14 +186,14 @@ fn is_in_effect(update: &UpdateEnvelope, current: &Bundle) -> Result<bool, Failu
 }
 
 /// Builds a [`Sequence`] from successive edits.
-pub(in crate::config) struct Draft {
+pub(crate) struct Draft {
     start: ConfigGroup,
     latest: Arc<Bundle>,
     updates: Vec<UpdateEnvelope>,
 }
 
 impl Draft {
-    pub(in crate::config) fn new(current: impl Into<Arc<Bundle>>) -> Self {
+    pub(crate) fn new(current: impl Into<Arc<Bundle>>) -> Self {
         let current = current.into();
         Self {
             start: root(&current),
@@ -202,12 +203,12 @@ impl Draft {
     }
 
     /// The config after all steps so far.
-    pub(in crate::config) fn latest(&self) -> &Bundle {
+    pub(crate) fn latest(&self) -> &Bundle {
         &self.latest
     }
 
     /// Appends a step, unless `edit` changes nothing.
-    pub(in crate::config) fn step<E: Into<Failure>>(
+    pub(crate) fn step<E: Into<Failure>>(
         &mut self,
         edit: impl FnOnce(Config) -> Result<Config, E>,
     ) -> Result<(), Failure> {
@@ -225,16 +226,16 @@ impl Draft {
         Ok(())
     }
 
-    pub(super) fn is_empty(&self) -> bool {
+    pub(crate) fn is_empty(&self) -> bool {
         self.updates.is_empty()
     }
 
-    pub(super) fn into_updates(self) -> Vec<UpdateEnvelope> {
+    pub(crate) fn into_updates(self) -> Vec<UpdateEnvelope> {
         self.updates
     }
 }
 
-pub(super) fn root(config: &Bundle) -> ConfigGroup {
+pub(crate) fn root(config: &Bundle) -> ConfigGroup {
     config.config().channel_group.clone().unwrap_or_default()
 }
 

@@ -13,16 +13,17 @@ use super::checks::{Checks, Reader, advise, observer, sender, uses_maintenance};
 use super::connections::Effect;
 use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
+use crate::config::checks::preflight::Preflight;
+use crate::config::checks::restarts::{self, Restarts};
+use crate::config::commands::maintenance;
+use crate::config::commands::task::{ChangeArgs, Submission};
 use crate::config::executor::conditions::Options;
+use crate::config::executor::route::{Receipt, Route};
 use crate::config::executor::{Executor, Outcome};
-use crate::config::preflight::Preflight;
-use crate::config::report::Report;
-use crate::config::restarts::{self, Restarts};
+use crate::config::review::report::Report;
+use crate::config::review::show::ShowArgs;
+use crate::config::review::terminal;
 use crate::config::review::{self, Source};
-use crate::config::route::{Receipt, Route};
-use crate::config::show::ShowArgs;
-use crate::config::task::{ChangeArgs, Submission};
-use crate::config::{maintenance, terminal};
 use crate::connect::{is_pinned, lists, wait_for};
 use crate::lookup::channels::detect_silence;
 use crate::lookup::session::{Login, Session, open};
@@ -31,10 +32,10 @@ use crate::warnings::warn;
 use crate::{Failure, output};
 
 /// The pending steps of a plan after a command.
-pub(in crate::config) struct Summary {
-    pub(in crate::config) reports: Vec<Report>,
+pub(crate) struct Summary {
+    pub(crate) reports: Vec<Report>,
     /// Empty unless the plan is completely applied.
-    pub(super) effect: Effect,
+    pub(crate) effect: Effect,
     /// The other fields of the JSON result.
     fields: Value,
 }
@@ -48,18 +49,14 @@ impl Summary {
         }
     }
 
-    pub(in crate::config) fn json(mut self) -> Value {
+    pub(crate) fn json(mut self) -> Value {
         self.fields["steps"] = self.reports.iter().map(Report::json).collect();
         self.fields
     }
 }
 
 /// Signs a new plan, and then shows, writes or submits it.
-pub(in crate::config) async fn propose(
-    drafts: Vec<Draft>,
-    login: &Login,
-    how: &ChangeArgs,
-) -> Result<Summary, Failure> {
+pub(crate) async fn propose(drafts: Vec<Draft>, login: &Login, how: &ChangeArgs) -> Result<Summary, Failure> {
     let mut sequences = Sequence::by_channel(drafts.into_iter().flat_map(Draft::into_updates).collect())?;
     if sequences.is_empty() {
         cli::note!("nothing to change: the config already has these settings");
@@ -97,7 +94,7 @@ pub(in crate::config) async fn propose(
 
 /// Shows and checks the pending steps, and signs only those. A signer need not be a member of every channel. Also returns
 /// the review as text.
-pub(super) async fn review(
+pub(crate) async fn review(
     sequences: &mut [Sequence],
     source: &Source<'_>,
     signers: Option<&Signers<'_>>,
@@ -217,7 +214,7 @@ fn add_signature(
 }
 
 /// Submits the pending steps, provided that all of them have their signatures.
-pub(in crate::config) async fn submit(
+pub(crate) async fn submit(
     sequences: &[Sequence],
     login: &Login,
     how: &Submission<'_>,

@@ -2,8 +2,8 @@
 
 use configtx::validator::consenters::{address, entries};
 
-use crate::config::replacement::{changed_entry, new_address};
-use crate::config::votes::{self, Evidence};
+use crate::config::checks::replacement::{changed_entry, new_address};
+use crate::config::checks::votes::{self, Evidence};
 use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
 use crate::membership::Transition;
 use crate::peers::gateway::Orderers;
@@ -30,7 +30,7 @@ pub(crate) struct Options {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum Before {
+pub(crate) enum Before {
     /// The gateways of Fabric's peers do not need the addresses and certificates that the update withdraws.
     Gateways,
     /// The operator runs the node that moves to this address. It gets no blocks until the others know the address.
@@ -53,7 +53,7 @@ pub(super) enum Before {
 }
 
 #[derive(Debug, PartialEq, Eq)]
-pub(super) enum After {
+pub(crate) enum After {
     /// The new consenter at this address votes, if it has been seen running.
     Votes(String),
     SuccessorVotes,
@@ -62,12 +62,12 @@ pub(super) enum After {
 }
 
 #[derive(Debug, Default, PartialEq, Eq)]
-pub(super) struct Conditions {
-    pub(super) before: Vec<Before>,
-    pub(super) after: Vec<After>,
+pub(crate) struct Conditions {
+    pub(crate) before: Vec<Before>,
+    pub(crate) after: Vec<After>,
 }
 
-pub(super) fn conditions(transition: Transition<'_>, options: &Options) -> Conditions {
+pub(crate) fn conditions(transition: Transition<'_>, options: &Options) -> Conditions {
     let mut conditions = Conditions::default();
     // Nobody inspects the channel between the steps of a plan, so each step needs evidence.
     let evidence = match options.kind {

@@ -22,16 +22,16 @@ use crate::shares::owners;
 
 /// The nodes of the file have the form of BFT entries, also for a Raft channel.
 #[derive(Default)]
-pub(super) struct Difference {
-    pub(super) staying: Vec<Consenter>,
+pub(crate) struct Difference {
+    pub(crate) staying: Vec<Consenter>,
     /// Each consenter with its node in the file.
-    pub(super) moving: Vec<(Consenter, Consenter)>,
-    pub(super) arriving: Vec<Consenter>,
-    pub(super) leaving: Vec<Consenter>,
-    pub(super) warnings: Vec<String>,
+    pub(crate) moving: Vec<(Consenter, Consenter)>,
+    pub(crate) arriving: Vec<Consenter>,
+    pub(crate) leaving: Vec<Consenter>,
+    pub(crate) warnings: Vec<String>,
 }
 
-pub(super) fn compare(
+pub(crate) fn compare(
     config: &Bundle,
     member: &Member,
     context: &Context<'_>,

@@ -44,7 +44,7 @@ const ORDERER_ADMINS: &str = "/Channel/Orderer/Admins";
 
 /// Where the member's nodes come from.
 #[derive(Clone, Copy, Default, PartialEq, Eq)]
-pub(super) enum Source {
+pub(crate) enum Source {
     #[default]
     MemberFile,
     /// The addresses come from the connection file, and so may be only the operator's way to the nodes.
@@ -65,30 +65,30 @@ impl Source {
 
 /// The planner's inputs besides the config and the file.
 #[derive(Default)]
-pub(super) struct Context<'a> {
+pub(crate) struct Context<'a> {
     /// Whether a new member may only read.
-    pub(super) read_only: bool,
+    pub(crate) read_only: bool,
     /// Whether the member may have other channels. A founder of this one may have been added to those later.
-    pub(super) is_selection: bool,
+    pub(crate) is_selection: bool,
     /// `--remove`
-    pub(super) removed: &'a [Address],
+    pub(crate) removed: &'a [Address],
     /// `--add`
-    pub(super) added: &'a [Address],
+    pub(crate) added: &'a [Address],
     /// The moves that `add-node --move` has requested.
-    pub(super) moves: &'a [Move],
-    pub(super) source: Source,
+    pub(crate) moves: &'a [Move],
+    pub(crate) source: Source,
     /// The consenters that do not vote now.
-    pub(super) silent: &'a [Consenter],
+    pub(crate) silent: &'a [Consenter],
     /// The channel's configs as far as they are known, newest first.
-    pub(super) history: &'a [Arc<Bundle>],
+    pub(crate) history: &'a [Arc<Bundle>],
     /// The entries that any of the member's channels has had, and no longer has.
-    pub(super) former: &'a [Consenter],
+    pub(crate) former: &'a [Consenter],
     /// The consenters of the member's channels, including those that are not selected.
-    pub(super) elsewhere: &'a [Consenter],
+    pub(crate) elsewhere: &'a [Consenter],
 }
 
 /// Appends the steps that the draft lacks, and returns warnings. Without `desired`, the steps remove the member.
-pub(super) fn plan(
+pub(crate) fn plan(
     draft: &mut Draft,
     msp_id: &str,
     desired: Option<&Member>,
