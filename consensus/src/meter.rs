@@ -27,6 +27,9 @@ pub trait ChainMeter: Send + Sync {
     /// Records the latency of a durable write to the consenter's log.
     fn log_written(&self, _within: Duration) {}
 
+    /// Counts saved envelopes that have left this node without a block.
+    fn lost(&self, _count: u64) {}
+
     /// Records a change or loss of leader.
     fn leader_changed(&self) {}
 

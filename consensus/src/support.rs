@@ -27,6 +27,12 @@ pub trait Revalidate: Send + Sync {
 
     /// Recomputes a config envelope from the update that it contains. `members` are the calling chain's members.
     fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError>;
+
+    /// Whether the channel is in maintenance mode, and the envelope may be valid once that has ended. A saved envelope then
+    /// waits instead of being dropped. The result for a normal envelope is cheap, and implies that revalidation fails.
+    fn postpones(&self, _envelope: &Envelope, _kind: SubmissionKind) -> bool {
+        false
+    }
 }
 
 /// Signs and verifies messages under the current config.

@@ -91,6 +91,8 @@ pub struct ForwardMark {
     pub number: u64,
     /// The id that the sender believes it has. The sender can omit it.
     pub sender: Option<ConsenterId>,
+    /// The sender keeps the envelope through maintenance mode, so the leader must keep its copy too.
+    pub is_saved: bool,
 }
 
 /// Each kind has its own stream and bounded queue per peer, to avoid head-of-line blocking.

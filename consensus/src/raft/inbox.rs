@@ -216,6 +216,7 @@ mod tests {
         incarnation: 1,
         number: 1,
         sender: None,
+        is_saved: false,
     };
 
     fn submit(bytes: usize, mark: Option<ForwardMark>) -> ClusterMessage {

@@ -17,10 +17,12 @@ use protos::{BlockNumber, Envelope};
 use crate::ticket::TicketId;
 use crate::wal::{Save, SavedEnvelope, SavedEnvelopes, ranges};
 
+mod exit;
 mod restore;
 #[cfg(test)]
 mod tests;
 
+pub use exit::{Exit, Exits};
 pub use restore::{content, restore};
 
 /// A chain refuses envelopes while a save has been open for this long, so that clients move to another node. The

@@ -299,6 +299,7 @@ fn mark_from_wire(mark: orderer::ForwardMark) -> ForwardMark {
         incarnation: mark.incarnation,
         number: mark.number,
         sender: Some(ConsenterId(mark.sender)).filter(|id| id.0 != 0),
+        is_saved: mark.is_saved,
     }
 }
 
@@ -308,6 +309,7 @@ fn mark_to_wire(mark: ForwardMark) -> orderer::ForwardMark {
         incarnation: mark.incarnation,
         number: mark.number,
         sender: mark.sender.map_or(0, |id| id.0),
+        is_saved: mark.is_saved,
     }
 }
 
@@ -363,6 +365,7 @@ mod tests {
             incarnation: u64::MAX,
             number: 1,
             sender: Some(ConsenterId(4)),
+            is_saved: true,
         };
         let mut messages = vec![
             submit(0, None),

@@ -14,6 +14,7 @@ use protos::envelope::Opened;
 use protos::wire::msp::SerializedIdentity;
 use protos::{ConfigSeq, Envelope};
 
+use super::config_update::last_update;
 use super::filter::signature::{Purpose, Writers, WritersPath};
 use super::filter::{empty, expiry, kind, maintenance, size};
 use super::verified::VerifiedEntries;
@@ -196,6 +197,16 @@ impl Rules {
             return Err(self.current_writers().bad_signature());
         }
         Ok(())
+    }
+
+    /// See [`Revalidate::postpones`](consensus::Revalidate::postpones). An outdated update never becomes valid again.
+    pub fn postpones(&self, envelope: &Envelope, kind: SubmissionKind) -> bool {
+        let has_current_update = || {
+            let update = last_update(envelope).and_then(super::open);
+            update.is_ok_and(|update| Update::is_based_on(&update.data, &self.bundle))
+        };
+        maintenance::check_normal(self.bundle.orderer()).is_err()
+            && (kind == SubmissionKind::Normal || has_current_update())
     }
 
     /// Runs all filters on an envelope that a consenter has created, and verifies the signature.

@@ -454,6 +454,7 @@ pub(crate) async fn replayed_messages_change_nothing() {
                 incarnation: 7,
                 number: 1,
                 sender: 0,
+                is_saved: false,
             };
             peer::submit(CHANNEL, envelope.clone(), Some(mark))
         })

@@ -197,6 +197,7 @@ impl Forwarder {
             incarnation,
             number,
             sender: Some(view.node.id()),
+            is_saved: false,
         }
     }
 

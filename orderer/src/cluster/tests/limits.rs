@@ -22,6 +22,7 @@ const MARK: ForwardMark = ForwardMark {
     incarnation: 1,
     number: 1,
     sender: None,
+    is_saved: false,
 };
 
 struct Pair {

@@ -32,6 +32,7 @@ async fn messages_of_each_kind_arrive_intact_and_in_order() {
             incarnation: 3,
             number,
             sender: None,
+            is_saved: false,
         }),
     };
     for (kind, message) in [

@@ -9,7 +9,7 @@ use configtx::policy::SignedData;
 use consensus::meter::ChainMeter;
 use consensus::{
     BatchConfig, BlockSource, ConsenterMetadata, ConsenterSupport, Keys, Member, MemberIdentity, Members,
-    Requirements, Revalidate, RevalidateError, Submission, Transport, WriteError,
+    Requirements, Revalidate, RevalidateError, Submission, SubmissionKind, Transport, WriteError,
 };
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
@@ -97,6 +97,10 @@ impl Revalidate for ChannelLedger {
         // The chain shares its thread with other channels.
         supervisor::block_in_place(|| self.propose_again(envelope, members))
             .map_err(|error| revalidate_error(&error))
+    }
+
+    fn postpones(&self, envelope: &Envelope, kind: SubmissionKind) -> bool {
+        self.rules().postpones(envelope, kind)
     }
 }
 

@@ -26,6 +26,7 @@ impl World {
                 incarnation: 99,
                 number,
                 sender: Some(ConsenterId(sender)),
+                is_saved: false,
             }),
         };
         let from = ConsenterId(from);

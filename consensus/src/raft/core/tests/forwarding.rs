@@ -79,6 +79,7 @@ fn leader_ends_its_term_instead_of_forgetting_a_run() {
                 incarnation,
                 number: 2,
                 sender: None,
+                is_saved: false,
             }),
         };
         world.step(leader, Event::Received { from, message });

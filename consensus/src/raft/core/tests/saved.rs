@@ -249,6 +249,7 @@ fn restored_in_doubt() -> (World, u64, u64) {
         incarnation: saved.incarnation,
         number: saved.id,
         sender: None,
+        is_saved: true,
     };
     let message = ClusterMessage::Submit {
         envelope: protos::Envelope::from_received(bytes::Bytes::new()).unwrap(),
