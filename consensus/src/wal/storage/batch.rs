@@ -13,7 +13,7 @@ use super::{BOUNDS, CHANNEL, CHECKPOINT, CHECKPOINT_INDEX, Format, NEXT, TABLE};
 use crate::wal::{Checkpoint, EntryKind, LogEntry, LogWrite, Save};
 
 /// The groups of saves are numbered from here on, above all other groups.
-const SAVES: u64 = 1 << 62;
+pub(super) const SAVES: u64 = 1 << 62;
 
 /// The engine's state for one channel.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]

@@ -13,6 +13,7 @@
 //! | `files` | handles a shortage of file descriptors |
 //! | `lost` | handles unreadable logs |
 //! | `marker` | detects whether the folder is the original or a copy |
+//! | `purge` | frees old files, also if waiting data is in them |
 //! | `rewrite` | recovery after a failed sync |
 //! | `rotation` | recovery after a failed switch to a new file |
 //! | `read` | reads and validates the engine's contents |
@@ -68,6 +69,7 @@ mod error;
 mod files;
 mod lost;
 mod marker;
+mod purge;
 mod read;
 pub mod records;
 mod rewrite;
@@ -530,9 +532,9 @@ impl Maintenance {
     /// Purges obsolete files.
     fn purge(&self) {
         // An error leaves the engine usable, and the next interval retries the purge. Most panics do not.
-        let purged = guarded(&self.folder, || Ok(self.engine.purge_expired_files()));
+        let purged = guarded(&self.folder, || Ok(purge::old_files(&self.engine)));
         let failure = match purged {
-            Ok(Ok(_)) => return,
+            Ok(Ok(())) => return,
             Err(error) if !error.is_shortage() => Err(error),
             _ => rotation::revert(&self.engine, LogQueue::Rewrite),
         };

@@ -63,3 +63,44 @@ fn lost_log_keeps_its_saved_envelopes() {
     world.open().unwrap();
     assert_eq!(saved_ids(&world), [1]);
 }
+
+/// Fills about 30 files with entries that are no longer needed, and purges once.
+fn purge_after_traffic(world: &World, round: u64) {
+    for index in round * 100 + 1..=round * 100 + 100 {
+        let write = LogWrite {
+            entries: vec![entry(index, 1, 5000)],
+            compact_below: Some(index),
+            ..LogWrite::default()
+        };
+        world.write("busy", write);
+    }
+    world.maintenance().purge();
+    assert!(world.files().len() < 20, "round {round}: {:?}", world.files());
+}
+
+#[test]
+fn waiting_saves_do_not_keep_old_files() {
+    let mut world = World::new();
+    for round in 0..3 {
+        for id in round * 40 + 1..=round * 40 + 40 {
+            let writes = (0..20).map(|number| format!("other{number}"));
+            let writes = writes.chain(["ch".to_owned()]);
+            let writes: Vec<_> = writes.map(|name| (channel(&name), save(id, id - 1))).collect();
+            world.log().write(&writes).unwrap();
+        }
+        purge_after_traffic(&world, round);
+    }
+    world.open().unwrap();
+    assert_eq!(saved_ids(&world), Vec::from_iter(1..=120));
+}
+
+#[test]
+fn slow_channel_does_not_keep_old_files() {
+    let mut world = World::new();
+    for round in 0..3 {
+        world.write("slow", entries(round * 40 + 1..=round * 40 + 40, 1));
+        purge_after_traffic(&world, round);
+    }
+    world.open().unwrap();
+    assert_eq!(world.indexes("slow"), Vec::from_iter(1..=120));
+}
