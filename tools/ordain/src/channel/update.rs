@@ -10,7 +10,7 @@ use protos::envelope::Opened;
 use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 
 use super::{Failure, print_info};
-use crate::config::{Executor, Options, Preflight, Receipt, Restarts, Route};
+use crate::config::{Executor, Preflight, Receipt, Restarts, Route, Usage};
 use crate::consenters;
 use crate::lookup::channels::config_on_node;
 use crate::send::listeners::Listeners;
@@ -73,10 +73,7 @@ pub(super) async fn submit(
         route: Route::Listeners(listeners),
         preflight,
         restarts,
-        options: &Options {
-            returns_node_response: true,
-            ..Options::default()
-        },
+        usage: Usage::Advisory,
         arrivals: &[],
     };
     let print = |receipt: &Receipt| {
@@ -85,7 +82,9 @@ pub(super) async fn submit(
             .iter()
             .try_for_each(|info| print_info(info, json))
     };
-    Box::pin(executor.run(&current, &update, print)).await
+    Box::pin(executor.run(&current, &update, print))
+        .await?
+        .require_sent()
 }
 
 #[cfg(test)]

@@ -26,12 +26,12 @@ mod signers;
 
 pub(super) use checks::preflight::Preflight;
 pub(super) use checks::restarts::Restarts;
+pub(super) use checks::verdict::Usage;
 pub(super) use checks::votes::check_move;
 pub(super) use commands::new_node::{AddOptions, NewNode};
 pub(super) use commands::renewal::write_renewal_updates;
 pub(super) use commands::{Args, creation};
 pub(super) use executor::Executor;
-pub(super) use executor::conditions::Options;
 pub(super) use executor::route::{Receipt, Route};
 pub(super) use plan::new_channel::plan_channel;
 pub(super) use signers::SignAs;

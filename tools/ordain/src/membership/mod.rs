@@ -1,49 +1,24 @@
 //! Waits until a change of a channel's consenters takes effect.
 
+mod change;
 mod watch;
 
 use std::time::Duration;
 
 use configtx::Bundle;
 use configtx::validator::consenters::{address, entries};
-use protos::wire::common::Consenter;
 use protos::{BlockNumber, ChannelId};
 use sdk::ConnectionFile;
 use sdk::participation::AdminClient;
 
 use crate::connect::{includes, wait_for};
-use crate::consenters::{is_at_same_address, is_same_node};
 use crate::quorum::reports::{Report, Role};
 use crate::quorum::vote::{NoVote, orders_with, votes};
 use crate::survey::Survey;
 use crate::{Failure, output};
 
+pub(crate) use change::{NodeChange, Transition};
 pub(crate) use watch::Watch;
-
-/// The configs before and after an update.
-#[derive(Clone, Copy)]
-pub(crate) struct Transition<'a> {
-    pub(crate) before: &'a Bundle,
-    pub(crate) after: &'a Bundle,
-}
-
-impl Transition<'_> {
-    /// Returns the addresses of the new consenters. A node that moves, or gets new keys, is not new.
-    pub(crate) fn added(self) -> Vec<String> {
-        let before = entries(self.before);
-        let is_known = |entry: &Consenter| {
-            let mut known = before.iter();
-            known.any(|old| is_at_same_address(old, entry) || is_same_node(old, entry))
-        };
-        let mut added = entries(self.after);
-        added.retain(|entry| !self.is_migration() && !is_known(entry));
-        added.iter().map(address).collect()
-    }
-
-    pub(crate) fn is_migration(self) -> bool {
-        self.before.orderer().consensus_type.kind != self.after.orderer().consensus_type.kind
-    }
-}
 
 /// The operator's remaining nodes may lag for unrelated reasons, so a timeout causes only a warning.
 pub(crate) async fn wait_for_removal(

@@ -46,13 +46,13 @@ impl Watch {
         }
     }
 
-    /// Looks for the node before the update to `config` adds it. `is_running` tells that the command has already seen it.
-    pub(crate) async fn before_addition(mut self, config: &Bundle, is_running: bool) -> Self {
+    /// Looks for the node before the update to `config` adds it.
+    pub(crate) async fn before_addition(mut self, config: &Bundle) -> Self {
         let mut consenters = entries(config).into_iter();
         if let Some(entry) = consenters.find(|entry| address(entry) == self.address) {
             self.survey.identify(&entry).await;
         }
-        self.has_run = AtomicBool::new(is_running || self.has_run().await);
+        self.has_run().await;
         self
     }
 
@@ -157,28 +157,29 @@ impl Watch {
         })
     }
 
-    /// Waits until the node responds. A node that has moved from `former` must have taken that consenter's data along.
-    pub(crate) async fn wait_until_running(
-        &self,
-        former: Option<&str>,
-        time_limit: Duration,
-    ) -> Result<(), Failure> {
-        let new = &self.address;
+    pub(crate) async fn wait_until_running(&self, time_limit: Duration) -> Result<(), Failure> {
         let responds = async || match self.role().await {
             Role::Unreachable(reason) => Err(reason),
-            role => Ok(role),
+            _ => Ok(()),
         };
-        let role = wait_for(&format!("the node at {new} to run"), time_limit, responds).await;
-        let role = role.map_err(|failure| failure.hint("start the node, and repeat the command"))?;
-        let Some(old) = former else {
-            return Ok(());
-        };
-        let cause = match role {
-            Role::Voter => return Ok(()),
+        let waited = wait_for(
+            &format!("the node at {} to run", self.address),
+            time_limit,
+            responds,
+        )
+        .await;
+        waited.map_err(|failure| failure.hint("start the node, and repeat the command"))
+    }
+
+    /// Fails if the node runs, but has not taken the data of the consenter at `old` along.
+    pub(crate) async fn require_data(&self, old: &str) -> Result<(), Failure> {
+        let new = &self.address;
+        let cause = match self.role().await {
+            Role::Voter | Role::Unreachable(_) => return Ok(()),
             Role::Stalled(_) if !self.is_served_at(old).await => return Ok(()),
             Role::Stalled(_) => "that consenter still runs".to_owned(),
             Role::Follower(reason) => format!("it cannot vote: {reason}"),
-            _ => "it does not have that consenter's data".to_owned(),
+            Role::Tracker | Role::NotJoined => "it does not have that consenter's data".to_owned(),
         };
         Err(Failure::new(format!(
             "the node at {new} would get the ID of consenter {old} in {}, but {cause}",
@@ -192,7 +193,7 @@ impl Watch {
 
     async fn is_served_at(&self, other: &str) -> bool {
         let (Ok(address), Some((target, signer))) = (other.parse(), &self.reader) else {
-            return false;
+            return votes(&self.reports().await, other).is_ok();
         };
         let tls = target.tls.clone();
         role_by_deliver(&Target { address, tls }, signer).await == Role::Voter
@@ -226,7 +227,7 @@ impl Watch {
         Ok(())
     }
 
-    async fn wait_for_vote(&self, config: &Bundle, time_limit: Duration) -> Result<(), Failure> {
+    pub(crate) async fn wait_for_vote(&self, config: &Bundle, time_limit: Duration) -> Result<(), Failure> {
         let Err(failure) = self.wait_until_reached(Callers::Needed, time_limit).await else {
             return Ok(());
         };

@@ -35,11 +35,6 @@ pub(crate) struct SendArgs {
     /// How long to wait for each step: for the node to accept the update, for its block, and for changed consenters to be active.
     #[arg(long, visible_alias = "timeout", value_name = "TIME", default_value = "60s", value_parser = duration)]
     pub(crate) wait_max: Duration,
-    #[arg(skip)]
-    waits_for_quorum: bool,
-    /// Whether the command has seen the new consenter running, so that it must vote even if it no longer responds.
-    #[arg(skip)]
-    pub(crate) adds_running_node: bool,
 }
 
 impl SendArgs {
@@ -49,17 +44,6 @@ impl SendArgs {
             admin: None,
             no_wait: false,
             wait_max,
-            waits_for_quorum: false,
-            adds_running_node: false,
-        }
-    }
-
-    /// Also retries while too few consenters are active for the update. A command that has already changed something
-    /// should not stop halfway because a node is restarting.
-    pub(crate) fn waiting_for_quorum(self) -> Self {
-        Self {
-            waits_for_quorum: true,
-            ..self
         }
     }
 
@@ -84,8 +68,8 @@ impl SendArgs {
         let submit = async || {
             let sealed = update.try_seal(&sender, rand::random(), SystemTime::now());
             let mut result = Box::pin(offer.round(sealed.map_err(Failure::from)?)).await;
+            // A consenter may be restarting.
             if let Err(refusal) = &mut result
-                && self.waits_for_quorum
                 && refusal.reason.contains(QUORUM_LOSS)
             {
                 refusal.cause = Cause::Temporary;

@@ -4,13 +4,11 @@
 //! |---|---|
 //! | `preflight`, `verdict` | the checks of an update that all commands share, and the nodes' verdict among them |
 //! | `votes` | refuses a change of the consenters that could stop the channel |
-//! | `replacement` | the checks before a consenter is replaced or moved |
 //! | `bft_nodes` | checks the running nodes before a migration to BFT |
 //! | `restarts` | the restarts of Fabric's peers that must precede a change |
 
 pub(super) mod bft_nodes;
 pub(super) mod preflight;
-pub(super) mod replacement;
 pub(super) mod restarts;
 pub(super) mod verdict;
 pub(super) mod votes;

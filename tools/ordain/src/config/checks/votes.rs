@@ -11,6 +11,7 @@ use sdk::ConnectionFile;
 use sdk::connection::{Address, Target};
 use sdk::tls::ClientTls;
 
+use super::preflight::Access;
 use super::restarts::{History, Restarts};
 use crate::connect::{is_same_address, tls_for, wait_for};
 use crate::consenters::{is_at_same_address, is_same_node, only_in, running};
@@ -185,6 +186,21 @@ pub(crate) async fn check_move(
         restarts.require(History::Session(&session), config, rest).await?;
     }
     Ok(())
+}
+
+pub(crate) async fn may_vote(
+    access: Access<'_>,
+    config: &Bundle,
+    entry: &Consenter,
+) -> Result<bool, Failure> {
+    // An invalid address is a reason for a replacement.
+    if address(entry).parse::<Address>().is_err() {
+        return Ok(false);
+    }
+    Ok(match access.watch(config, &address(entry)).await? {
+        Some(node) => node.may_vote().await,
+        None => false,
+    })
 }
 
 /// Returns `None` if the consenters or their votes stay as they are, and for a migration, which has its own checks.

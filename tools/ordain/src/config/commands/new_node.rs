@@ -12,15 +12,12 @@ use sdk::participation::AdminClient;
 
 use super::task::ChangeArgs;
 use crate::Failure;
-use crate::config::checks::preflight::Preflight;
-use crate::config::checks::restarts::Restarts;
-use crate::config::executor::catch_up;
-use crate::config::executor::conditions::Options;
+use crate::config::executor::nodes::catch_up;
 use crate::config::file;
-use crate::config::review::show::ShowArgs;
 use crate::config::signers::SignAs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::Session;
+use crate::membership::Watch;
 use crate::send::SendArgs;
 
 const UPDATE_TIMEOUT: Duration = Duration::from_mins(1);
@@ -53,24 +50,22 @@ impl NewNode {
         let address = &self.address;
         catch_up(&session, address, &self.admin, how.timeout).await?;
         let (certificates, enrolment) = self.certificates(&session).await?;
-        let mut send = SendArgs::waiting(UPDATE_TIMEOUT).waiting_for_quorum();
-        send.adds_running_node = true;
         let change = ChangeArgs {
             sign_as: how.sign_as,
             output: how.output,
-            dry_run: false,
             yes: true,
-            preflight: Preflight::default(),
-            show: ShowArgs::inherited(),
-            send,
-            restarts: Restarts::default(),
-            options: Options::default(),
+            ..ChangeArgs::new(SendArgs::waiting(UPDATE_TIMEOUT))
         };
-        change
-            .change(&session, |config| {
-                Ok(add_node(config, address, &certificates, &enrolment)?)
-            })
-            .await
+        let add = |config| Ok(add_node(config, address, &certificates, &enrolment)?);
+        let current = session.config().await?.bundle;
+        let node = Watch::new(&session, &current, address.clone()).await?;
+        change.change(&session, add).await?;
+        if change.submits() {
+            // The executor does not wait for a node that has stopped since it caught up.
+            node.wait_for_vote(&session.config().await?.bundle, UPDATE_TIMEOUT)
+                .await?;
+        }
+        Ok(())
     }
 
     /// Finds the node's certificates by the TLS certificate that it presents, because several nodes can share a host.

@@ -7,12 +7,8 @@ use client::msp_folder::MspFolder;
 
 use super::rotate;
 use super::task::ChangeArgs;
-use crate::config::checks::preflight::Preflight;
-use crate::config::checks::restarts::Restarts;
-use crate::config::executor::conditions::Options;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
-use crate::config::review::show::ShowArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;
@@ -63,15 +59,8 @@ async fn write_ca_plan(login: &Login, msp_id: &str, msp: &Path) -> Result<(), Fa
     std::fs::create_dir_all(folder).map_err(|error| Failure::file(folder, &error))?;
     let plan = folder.join("ca.plan");
     let how = ChangeArgs {
-        sign_as: Vec::new(),
         output: Some(plan.clone()),
-        dry_run: false,
-        yes: false,
-        preflight: Preflight::default(),
-        show: ShowArgs::inherited(),
-        send: SendArgs::without_waiting(LOOKUP_TIMEOUT),
-        restarts: Restarts::default(),
-        options: Options::default(),
+        ..ChangeArgs::new(SendArgs::without_waiting(LOOKUP_TIMEOUT))
     };
     updates::propose(drafts, login, &how).await?;
     output::step(format_args!(

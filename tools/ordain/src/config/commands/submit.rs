@@ -5,10 +5,9 @@ use std::path::PathBuf;
 use client::config_update::UpdateEnvelope;
 
 use super::creation;
-use super::task::Submission;
+use super::task::ChangeArgs;
 use crate::config::checks::preflight::{Access, Preflight};
 use crate::config::checks::restarts::Restarts;
-use crate::config::executor::conditions::Options;
 use crate::config::plan::{Document, Plan, Signers};
 use crate::config::review::Source;
 use crate::config::review::show::ShowArgs;
@@ -56,13 +55,12 @@ pub(crate) struct Args {
 impl Args {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         terminal::require_confirmation(self.yes)?;
-        let how = Submission {
+        let how = ChangeArgs {
             yes: self.yes,
             preflight: self.preflight,
-            show: &self.show,
-            send: &self.send,
+            show: self.show,
             restarts: self.restarts,
-            options: &Options::default(),
+            ..ChangeArgs::new(self.send.clone())
         };
         let content = match Plan::read(&self.file)? {
             Document::Other(content) => content,
@@ -102,7 +100,7 @@ impl Args {
             .check(&current, &update, Access::Session(&session))
             .await?;
         report.require_signatures("ordain config sign, and submit the update again")?;
-        Box::pin(how.submit(&session, &current, &update, report)).await
+        Box::pin(how.submit(&how.executor(&session), &current, &update, report)).await
     }
 
     async fn create(self, request: &UpdateEnvelope, summary: creation::Summary) -> Result<(), Failure> {

@@ -12,8 +12,8 @@ use protos::wire::common::Config;
 use crate::Failure;
 use crate::config::checks::preflight::{self, Access, Preflight};
 use crate::config::checks::restarts::{self, Restarts};
+use crate::config::checks::verdict::Usage;
 use crate::config::executor::Executor;
-use crate::config::executor::conditions::Options;
 use crate::config::executor::route::{Receipt, Route};
 use crate::config::review::report::Report;
 use crate::config::review::show::ShowArgs;
@@ -47,23 +47,35 @@ pub(crate) struct ChangeArgs {
     pub(crate) send: SendArgs,
     #[command(flatten)]
     pub(crate) restarts: Restarts,
-    #[arg(skip)]
-    pub(crate) options: Options,
 }
 
 impl ChangeArgs {
+    /// Returns the defaults, for a command that lacks some of these flags.
+    pub(crate) fn new(send: SendArgs) -> Self {
+        Self {
+            sign_as: Vec::new(),
+            output: None,
+            dry_run: false,
+            yes: false,
+            preflight: Preflight::default(),
+            show: ShowArgs::inherited(),
+            send,
+            restarts: Restarts::default(),
+        }
+    }
+
     pub(crate) fn require_confirmation(&self) -> Result<(), Failure> {
         terminal::require_confirmation(self.yes || !self.submits())
     }
 
-    pub(crate) fn submission(&self) -> Submission<'_> {
-        Submission {
-            yes: self.yes,
+    /// Returns the executor of a single update.
+    pub(crate) fn executor<'a>(&'a self, session: &'a Session) -> Executor<'a> {
+        Executor {
+            route: Route::Session(session, &self.send),
+            usage: Usage::Single,
             preflight: self.preflight,
-            show: &self.show,
-            send: &self.send,
             restarts: self.restarts,
-            options: &self.options,
+            arrivals: &[],
         }
     }
 
@@ -74,6 +86,15 @@ impl ChangeArgs {
     /// Applies `edit` to the config of the session's channel.
     pub(crate) async fn change(
         &self,
+        session: &Session,
+        edit: impl FnOnce(Config) -> Result<Config, Failure>,
+    ) -> Result<(), Failure> {
+        self.change_with(&self.executor(session), session, edit).await
+    }
+
+    pub(crate) async fn change_with(
+        &self,
+        executor: &Executor<'_>,
         session: &Session,
         edit: impl FnOnce(Config) -> Result<Config, Failure>,
     ) -> Result<(), Failure> {
@@ -98,9 +119,29 @@ impl ChangeArgs {
             report.written = Some(path.clone());
         } else if self.submits() {
             report.refuse_incomplete()?;
-            return Box::pin(self.submission().submit(session, &current, &update, report)).await;
+            return Box::pin(self.submit(executor, &current, &update, report)).await;
         }
         self.show.finish(&report)
+    }
+
+    /// Confirms and submits a single reviewed update, and waits until it takes effect.
+    pub(crate) async fn submit(
+        &self,
+        executor: &Executor<'_>,
+        current: &Bundle,
+        update: &UpdateEnvelope,
+        mut report: Report,
+    ) -> Result<(), Failure> {
+        if !self.yes {
+            terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
+        }
+        let print = |receipt: &Receipt| {
+            (report.submitted, report.ordered) = (true, receipt.ordered);
+            self.show.finish(&report)
+        };
+        Box::pin(executor.run(current, update, print))
+            .await?
+            .require_sent()
     }
 }
 
@@ -139,43 +180,6 @@ fn refuse_unknown_msp_ids(current: &Bundle, new: &Bundle) -> Result<(), Failure>
 pub(crate) fn write(path: &Path, update: &UpdateEnvelope, session: &Session) -> Result<(), Failure> {
     let sealed = update.try_seal(&session.identity, rand::random(), SystemTime::now())?;
     file::write(path, &sealed)
-}
-
-/// The options for submitting an update or a plan.
-pub(crate) struct Submission<'a> {
-    pub(crate) yes: bool,
-    pub(crate) preflight: Preflight,
-    pub(crate) show: &'a ShowArgs,
-    pub(crate) send: &'a SendArgs,
-    pub(crate) restarts: Restarts,
-    pub(crate) options: &'a Options,
-}
-
-impl Submission<'_> {
-    /// Confirms and submits a single reviewed update, and waits until it takes effect.
-    pub(crate) async fn submit(
-        &self,
-        session: &Session,
-        current: &Bundle,
-        update: &UpdateEnvelope,
-        mut report: Report,
-    ) -> Result<(), Failure> {
-        if !self.yes {
-            terminal::confirm(&format!("submit this update to channel {}", update.channel()))?;
-        }
-        let executor = Executor {
-            route: Route::Session(session, self.send),
-            preflight: self.preflight,
-            restarts: self.restarts,
-            options: self.options,
-            arrivals: &[],
-        };
-        let print = |receipt: &Receipt| {
-            (report.submitted, report.ordered) = (true, receipt.ordered);
-            self.show.finish(&report)
-        };
-        Box::pin(executor.run(current, update, print)).await
-    }
 }
 
 #[cfg(test)]

@@ -14,7 +14,7 @@ use serde_json::json;
 
 use super::task::ChangeArgs;
 use crate::config::checks::preflight::Access;
-use crate::config::checks::replacement::may_vote;
+use crate::config::checks::votes::may_vote;
 use crate::config::plan::connections::{self, Effect};
 use crate::config::plan::nodes::{may_own, orderer_org};
 use crate::config::plan::planner::{self, Context, Source};
@@ -41,8 +41,9 @@ use crate::{Failure, output};
 /// With files from Fabric CA or cryptogen, start a new node, and list it in the connection file with its admin address. The
 /// listed nodes report their certificates, and only --remove removes a consenter.
 ///
-/// The plan ends by revoking a node that --remove retires from all channels, which cannot be undone. Without the key of a
-/// generated CA, the command prints that step instead. To remove a node temporarily, use ordain config remove-consenter.
+/// The plan ends by revoking a node that --remove retires from all channels, or that --add replaces at its address, which
+/// cannot be undone. Without the key of a generated CA, the command prints that step instead. To remove a node
+/// temporarily, use ordain config remove-consenter.
 ///
 /// The organisation submits the plan itself, which joins its new nodes and refreshes its connection files. If a command
 /// is interrupted, run it again.
@@ -85,6 +86,7 @@ struct Channel {
 impl Args {
     pub(crate) async fn run(mut self) -> Result<(), Failure> {
         let removed: Vec<_> = self.remove.iter().map(ToString::to_string).collect();
+        let added: Vec<_> = self.add.iter().map(ToString::to_string).collect();
         let (source, member) = match &self.file {
             Some(path) => (Source::MemberFile, Some(read_member(path)?)),
             None if is_directory(Path::new("")) => (Source::Directory, Some(own_member(&removed)?)),
@@ -139,11 +141,12 @@ impl Args {
         let retirement = Retirement {
             member: &member,
             removed: &removed,
+            added: &added,
             directory: directory.as_ref(),
             before,
             former: former(&channels),
             unselected,
-            is_partial: !removed.is_empty()
+            is_partial: !(removed.is_empty() && added.is_empty())
                 && Box::pin(has_unselected(&login, &member.msp_id, &self.channels)).await,
         };
         let last_steps = Box::pin(retirement.plan(&mut drafts, &login.file)).await?;

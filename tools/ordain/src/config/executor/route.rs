@@ -64,13 +64,11 @@ impl<'a> Route<'a> {
 
     /// Looks for the node that the update to `config` is about to add, unless the command cannot or will not wait for it.
     pub(crate) async fn watch_added(self, config: &Bundle, address: &str) -> Result<Option<Watch>, Failure> {
-        let is_running = match self {
-            Self::Session(_, send) if send.no_wait => return Ok(None),
-            Self::Session(_, send) => send.adds_running_node,
-            Self::Listeners(_) => false,
-        };
+        if matches!(self, Self::Session(_, send) if send.no_wait) {
+            return Ok(None);
+        }
         Ok(match self.access().watch(config, address).await? {
-            Some(node) => Some(Box::pin(node.before_addition(config, is_running)).await),
+            Some(node) => Some(Box::pin(node.before_addition(config)).await),
             None => None,
         })
     }

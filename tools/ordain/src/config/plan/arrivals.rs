@@ -3,52 +3,27 @@
 use std::sync::Arc;
 use std::time::Duration;
 
-use configtx::Bundle;
+use configtx::tree::Key;
 use configtx::validator::consenters::{address, entries};
+use configtx::{Bundle, keys};
 use protos::wire::common::Consenter;
 
-use super::nodes::endpoints;
 use super::sequence::Sequence;
 use crate::Failure;
-use crate::config::checks::replacement::new_address;
-use crate::config::executor::conditions::Kind;
+use crate::config::executor::nodes::{Arrival, Submitter};
 use crate::connect::{is_own_node, is_same_address};
-use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
+use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::session::Session;
-use crate::membership::Watch;
+use crate::membership::{NodeChange, Transition, Watch};
+use crate::send::SendArgs;
 
 #[derive(Default)]
 pub(crate) struct Arrivals {
-    nodes: Vec<Arrival>,
-    /// The consenters that the steps remove, or move to another address.
+    pub(super) nodes: Vec<Arrival>,
+    /// The addresses of the nodes whose admin listeners are in the connection file.
+    own: Vec<String>,
+    /// The entries that the steps remove, move or give a new key.
     departed: Vec<Consenter>,
-    /// Whether `replace-consenter` has written the steps. Its operator joins the node, and any member can submit them.
-    is_replacement: bool,
-}
-
-struct Arrival {
-    entry: Consenter,
-    node: Watch,
-    /// Whether the connection file has the node's admin listener.
-    is_own: bool,
-    /// The former address of a node that moves.
-    former: Option<String>,
-}
-
-impl Arrival {
-    async fn confirm(&self, config: &Bundle, timeout: Duration) -> Result<(), Failure> {
-        self.node.confirm(self.own_former(), config, timeout).await
-    }
-
-    fn own_former(&self) -> Option<&str> {
-        self.former.as_deref().filter(|_| self.is_own)
-    }
-
-    fn is_in(&self, config: &Bundle) -> bool {
-        entries(config)
-            .iter()
-            .any(|entry| is_same_consenter(entry, &self.entry))
-    }
 }
 
 impl Arrivals {
@@ -57,38 +32,38 @@ impl Arrivals {
         session: &Session,
         current: &Arc<Bundle>,
     ) -> Result<Self, Failure> {
-        let Some([start, end]) = sequence.span(session, current).await? else {
-            return Ok(Self::default());
+        let mut found = Self::default();
+        let Some([before, after]) = &sequence.span(session, current).await? else {
+            return Ok(found);
         };
-        if start.orderer().consensus_type.kind != end.orderer().consensus_type.kind {
-            return Ok(Self::default());
-        }
-        let mut nodes = Vec::new();
-        for entry in only_in(&end, &start) {
-            let former = entries(&start)
-                .iter()
-                .find(|old| is_same_node(old, &entry))
-                .map(address);
-            nodes.push(Arrival {
-                former,
-                is_own: is_own_node(&session.file, &address(&entry)),
-                node: Watch::new(session, &end, address(&entry).parse()?).await?,
+        let span = Transition { before, after };
+        for change in span.changes() {
+            let (old, new, former) = match change {
+                NodeChange::Add(new) => (None, Some(new), None),
+                NodeChange::Remove(old) => (Some(old), None, None),
+                NodeChange::Move { from, to } => (Some(from.clone()), Some(to), Some(address(&from))),
+                NodeChange::Renew(_) => (None, None, None),
+                NodeChange::Rekey { from: old, to: new } | NodeChange::Replace { old, new } => {
+                    (Some(old), Some(new), None)
+                }
+            };
+            found.departed.extend(old);
+            let Some(entry) = new else { continue };
+            let node = Watch::new(session, after, address(&entry).parse()?).await?;
+            let is_own = is_own_node(&session.file, &node.address);
+            found.own.extend(is_own.then(|| node.address.clone()));
+            found.nodes.push(Arrival {
                 entry,
+                node,
+                former: former.filter(|_| is_own),
+                submitter: submitter(span),
             });
         }
-        Ok(Self {
-            nodes,
-            departed: only_in(&start, &end),
-            is_replacement: sequence.updates.len() == 2
-                && new_address(&start, &end).is_some()
-                && endpoints(&start).eq(endpoints(&end))
-                && start.channel().orderer_addresses == end.channel().orderer_addresses,
-        })
+        Ok(found)
     }
 
-    pub(crate) fn kind(&self) -> Kind {
-        let replacement = self.nodes.first().filter(|_| self.is_replacement);
-        replacement.map_or(Kind::Plan, |one| Kind::Replacement(address(&one.entry)))
+    fn is_own(&self, one: &Arrival) -> bool {
+        self.own.contains(&one.node.address)
     }
 
     /// Whether the steps up to `current` have removed the node at `node`.
@@ -109,7 +84,7 @@ impl Arrivals {
     pub(crate) fn is_moving(&self, current: &Bundle) -> bool {
         self.nodes
             .iter()
-            .any(|one| one.own_former().is_some() && !one.is_in(current))
+            .any(|one| one.former.is_some() && !one.is_in(current))
     }
 
     pub(crate) fn changed_addresses(&self) -> impl Iterator<Item = String> {
@@ -117,49 +92,43 @@ impl Arrivals {
         arrived.chain(&self.departed).map(address)
     }
 
-    /// Waits for the operator's nodes that `current` lacks, so that a stopped node does not leave the plan half done.
-    pub(crate) async fn wait_until_running(
-        &self,
-        current: &Bundle,
-        timeout: Duration,
-    ) -> Result<(), Failure> {
-        let consenters = entries(current);
-        for one in &self.nodes {
-            if one.is_own && !self.is_replacement && !one.is_in(current) {
-                let moved = consenters.iter().find(|old| is_same_node(old, &one.entry));
-                one.node
-                    .wait_until_running(moved.map(address).as_deref(), timeout)
-                    .await?;
+    /// Waits for the operator's nodes that `current` lacks, so that a node that is not ready does not leave the plan half
+    /// done. A move must be confirmable, unless it is the only change and the command does not wait.
+    pub(crate) async fn wait_until_running(&self, current: &Bundle, send: &SendArgs) -> Result<(), Failure> {
+        let confirms = !send.no_wait || self.nodes.len() > 1 || self.departed.len() > 1;
+        for one in self
+            .nodes
+            .iter()
+            .filter(|one| self.is_own(one) && !one.is_in(current))
+        {
+            one.node.wait_until_running(send.wait_max).await?;
+            if let Some(former) = &one.former {
+                one.node.require_data(former).await?;
+                if confirms {
+                    one.node.require_confirmable(former, current).await?;
+                }
             }
         }
         Ok(())
-    }
-
-    /// Fails if the plan would stop after a move that it cannot confirm. Further changes need that even with `no_wait`.
-    pub(crate) async fn require_confirmable(&self, current: &Bundle, no_wait: bool) -> Result<(), Failure> {
-        if no_wait && self.nodes.len() == 1 && self.departed.len() == 1 {
-            return Ok(());
-        }
-        for one in self.nodes.iter().filter(|one| !one.is_in(current)) {
-            if let Some(former) = one.own_former() {
-                one.node.require_confirmable(former, current).await?;
-            }
-        }
-        Ok(())
-    }
-
-    /// Returns the nodes that `current` already has, each with its former address if the operator has moved it.
-    pub(crate) fn in_config(&self, current: &Bundle) -> Vec<(&Watch, Option<&str>)> {
-        let arrived = self.nodes.iter().filter(|one| one.is_in(current));
-        arrived.map(|one| (&one.node, one.own_former())).collect()
     }
 
     pub(crate) async fn wait_for_votes(&self, current: &Bundle, timeout: Duration) -> Result<(), Failure> {
         for one in &self.nodes {
-            if self.is_replacement || (one.is_own && one.is_in(current)) {
+            if one.submitter == Submitter::Anyone || (self.is_own(one) && one.is_in(current)) {
                 one.confirm(current, timeout).await?;
             }
         }
         Ok(())
+    }
+}
+
+fn submitter(span: Transition<'_>) -> Submitter {
+    let is_kept = |(key, element): (&Key, _)| {
+        key.path.ends_with(keys::CONSENSUS_TYPE) || span.after.tree().get(key) == Some(element)
+    };
+    if matches!(span.changes()[..], [NodeChange::Replace { .. }]) && span.before.tree().iter().all(is_kept) {
+        Submitter::Anyone
+    } else {
+        Submitter::Operator
     }
 }

@@ -9,7 +9,7 @@
 //! | `sequence` | the updates of one channel: their order, and which of them are pending |
 //! | `checks` | the checks of all pending steps, and of their sender |
 //! | `updates` | reviewing, signing and submitting the updates of all channels |
-//! | `arrivals` | the nodes that a plan adds or moves: joining them, and waiting for their votes |
+//! | `arrivals` | the nodes that a plan adds or moves, in all its steps |
 //! | `connections` | updating the operator's files after its nodes have changed |
 //! | `describe` | a step in one line |
 //! | `nodes` | the identity and the organisation of a node |
@@ -39,7 +39,7 @@ use identity::SigningIdentity;
 use serde_json::Value;
 
 use super::checks::preflight::Preflight;
-use super::commands::task::Submission;
+use super::commands::task::ChangeArgs;
 use super::review::show::ShowArgs;
 use super::review::{self, Source};
 use super::signers::{self, SignAs};
@@ -111,7 +111,7 @@ impl Plan {
         self,
         login: &Login,
         path: Option<&Path>,
-        how: &Submission<'_>,
+        how: &ChangeArgs,
     ) -> Result<(), Failure> {
         output::summary(&match self {
             Self::Updates(sequences) => {

@@ -1,8 +1,8 @@
 //! Ends the access of the nodes that `update-member` retires.
 //!
-//! A revocation is irreversible, so a plan gets one only for a node that `--remove` names, that no channel keeps, and
-//! whose key no other node uses. The certificates come from the organisation's directory and the configs, never from the
-//! retired node, which may be compromised.
+//! A revocation is irreversible, so a plan gets one only for a node that `--remove` names or whose address `--add` gives
+//! to another node, that no channel keeps, and whose key no other node uses. The certificates come from the organisation's
+//! directory and the configs, never from the retired node, which may be compromised.
 
 use std::sync::Arc;
 
@@ -28,6 +28,8 @@ pub(crate) struct Retirement<'a> {
     /// The organisation, without the nodes that its directory lists at the `removed` addresses.
     pub(crate) member: &'a Member,
     pub(crate) removed: &'a [String],
+    /// The addresses that `--add` names. Any other node that has had such an address is superseded.
+    pub(crate) added: &'a [String],
     /// The organisation's directory, if the command runs there.
     pub(crate) directory: Option<&'a Directory>,
     /// The consenters of the plan's channels before the plan.
@@ -123,6 +125,16 @@ impl Retirement<'_> {
                 let node = node.map(|(tls, enrolment)| MemberNode::new(at, &tls, &enrolment));
                 nodes.extend(node.map(|node| as_entry(&node, &self.member.msp_id)));
             }
+            // An interrupted run may have removed a superseded node. An entry without a folder is an earlier key of a node.
+            for old in self
+                .former
+                .iter()
+                .filter(|old| includes(self.added, &address(old)))
+            {
+                if !directory.enrolment_files(old)?.is_empty() {
+                    nodes.push(old.clone());
+                }
+            }
         }
         // An address stands for its latest node. Earlier entries may be that node with other keys.
         for old in self
@@ -152,7 +164,8 @@ impl Retirement<'_> {
         drafts: &mut [Draft],
     ) -> Result<bool, Failure> {
         let msp_id = &self.member.msp_id;
-        let is_retired = includes(self.removed, &address(node)) && !self.is_partial;
+        let is_named = |named| includes(named, &address(node));
+        let is_retired = (is_named(self.removed) || is_named(self.added)) && !self.is_partial;
         let accepts =
             |draft: &Draft, one: &Certificate| ca_chain::validate(draft.latest(), msp_id, one).is_ok();
         for certificate in certificates.iter().filter(|_| is_retired) {

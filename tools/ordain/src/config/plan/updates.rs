@@ -15,9 +15,9 @@ use super::sequence::{Draft, Sequence, Step};
 use super::{Plan, Signers};
 use crate::config::checks::preflight::Preflight;
 use crate::config::checks::restarts::{self, Restarts};
+use crate::config::checks::verdict::Usage;
 use crate::config::commands::maintenance;
-use crate::config::commands::task::{ChangeArgs, Submission};
-use crate::config::executor::conditions::Options;
+use crate::config::commands::task::ChangeArgs;
 use crate::config::executor::route::{Receipt, Route};
 use crate::config::executor::{Executor, Outcome};
 use crate::config::review::report::Report;
@@ -84,7 +84,7 @@ pub(crate) async fn propose(drafts: Vec<Draft>, login: &Login, how: &ChangeArgs)
         }
     }
     if how.submits() {
-        return submit_as(Reader::Author, &sequences, login, &how.submission()).await;
+        return submit_as(Reader::Author, &sequences, login, how).await;
     }
     if let Some(path) = &how.output {
         Plan::Updates(sequences).write(path, &text)?;
@@ -217,7 +217,7 @@ fn add_signature(
 pub(crate) async fn submit(
     sequences: &[Sequence],
     login: &Login,
-    how: &Submission<'_>,
+    how: &ChangeArgs,
 ) -> Result<Summary, Failure> {
     let own = [login.clone(), login.clone().into_orderer()].map(|login| login.file.identity.msp_id);
     submit_as(Reader::Sender(own.into()), sequences, login, how).await
@@ -227,7 +227,7 @@ async fn submit_as(
     reader: Reader,
     sequences: &[Sequence],
     login: &Login,
-    how: &Submission<'_>,
+    how: &ChangeArgs,
 ) -> Result<Summary, Failure> {
     let show = how.show.before_prompt(how.yes);
     let checks = Checks {
@@ -247,8 +247,7 @@ async fn submit_as(
         senders.push(channel.sender(login)?);
     }
     for Channel { arrivals, latest, .. } in &channels {
-        Box::pin(arrivals.wait_until_running(latest, how.send.wait_max)).await?;
-        Box::pin(arrivals.require_confirmable(latest, how.send.no_wait)).await?;
+        Box::pin(arrivals.wait_until_running(latest, &how.send)).await?;
     }
     if !how.yes && channels.iter().any(|channel| !channel.steps.is_empty()) {
         terminal::confirm("submit these steps")?;
@@ -332,7 +331,7 @@ impl<'a> Channel<'a> {
     }
 
     /// Submits steps until one is not sent, and returns the last outcome.
-    async fn submit(&mut self, login: &Login, how: &Submission<'_>) -> Result<Outcome, Failure> {
+    async fn submit(&mut self, login: &Login, how: &ChangeArgs) -> Result<Outcome, Failure> {
         for position in 0..self.steps.len() {
             let outcome = Box::pin(self.submit_step(position, login, how)).await;
             let step = &self.steps[position];
@@ -367,7 +366,7 @@ impl<'a> Channel<'a> {
         &mut self,
         position: usize,
         login: &Login,
-        how: &Submission<'_>,
+        how: &ChangeArgs,
     ) -> Result<Outcome, Failure> {
         let (step, timeout) = (&self.steps[position], how.send.wait_max);
         let login = &self.with_other_nodes(login);
@@ -378,27 +377,21 @@ impl<'a> Channel<'a> {
             return Ok(Outcome::Sent);
         }
         let mut send = how.send.clone();
-        if step.index > 0 {
-            send = send.waiting_for_quorum();
-        }
         let observer = observer(login, &step.after).filter(|_| !send.no_wait);
         send.no_wait |= observer.is_some();
         let executor = Executor {
             route: Route::Session(&session, &send),
-            preflight: how.preflight,
+            usage: Usage::SignedStep,
             restarts: how.restarts.since(&self.steps[0].before),
-            options: &Options {
-                kind: self.arrivals.kind(),
-                ..Options::default()
-            },
-            arrivals: &self.arrivals.in_config(&current),
+            arrivals: &self.arrivals.nodes,
+            ..how.executor(&session)
         };
         let record = |receipt: &Receipt| {
             self.reports[position].ordered = receipt.ordered;
             Ok(())
         };
         let outcome = executor
-            .run_step(&current, &self.sequence.updates[step.index], record)
+            .run(&current, &self.sequence.updates[step.index], record)
             .await?;
         if let (Outcome::Sent, Some(observer)) = (&outcome, observer) {
             let is_applied = async || self.open_after(step.index + 1, &observer).await;

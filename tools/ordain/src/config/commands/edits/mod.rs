@@ -38,8 +38,6 @@ const USUAL_BATCH_TIMEOUT_MAX: Duration = Duration::from_secs(30);
 pub(crate) trait Edit: Args {
     /// Whether the channel is in maintenance mode before or after the change.
     const NEEDS_ORDERER_IDENTITY: bool = false;
-    /// Whether the change is submitted even if the remaining consenters are not connected to each other.
-    const SKIPS_CONNECTIONS: bool = false;
 
     /// Translates the arguments that `config` spells differently, such as an MSP ID for an organisation's name.
     fn resolve(&mut self, _config: &Bundle) {}
@@ -240,11 +238,10 @@ impl<E: Edit> Task<E> {
     pub(crate) async fn run(self) -> Result<(), Failure> {
         let Self {
             mut edit,
-            mut how,
+            how,
             connection,
         } = self;
         how.require_confirmation()?;
-        how.options.skips_connections = E::SKIPS_CONNECTIONS;
         let login = Login::resolve(connection)?;
         let mut session = Session::log_in(if E::NEEDS_ORDERER_IDENTITY {
             login.into_orderer()

@@ -124,7 +124,7 @@ impl Replacement {
                         .hint("specify the file that ordain config replace-ca --output wrote"),
                 );
             };
-            updates::submit(&sequences, &self.login, &self.how.submission()).await?
+            updates::submit(&sequences, &self.login, &self.how).await?
         } else {
             let drafts = configs
                 .into_iter()

@@ -15,9 +15,9 @@ use super::node::{Channel, Node};
 use super::{Rotation, lag};
 use crate::Failure;
 use crate::config::checks::preflight::{Access, Preflight};
+use crate::config::checks::verdict::Usage;
 use crate::config::commands::task;
 use crate::config::executor::Executor;
-use crate::config::executor::conditions::Options;
 use crate::config::executor::route::Route;
 use crate::config::review::report::Report;
 use crate::config::signers;
@@ -110,10 +110,12 @@ impl Update {
             route: Route::Session(&self.session, &send),
             preflight: Preflight::default(),
             restarts: rotation.restarts,
-            options: &Options::default(),
+            usage: Usage::Single,
             arrivals: &[],
         };
-        Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(()))).await?;
+        Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(())))
+            .await?
+            .require_sent()?;
         // Check both the node and the channel. The node may miss the block, because the other nodes reject its old keys
         // after the update; or it may be the only node available.
         let is_applied = async || {

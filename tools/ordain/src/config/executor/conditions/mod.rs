@@ -1,152 +1,97 @@
-//! Decides what must hold before and after a config update. It performs no I/O; the executor checks the conditions.
+//! Decides what must hold before a config update. It performs no I/O; the executor checks the conditions.
 
-use configtx::validator::consenters::{address, entries};
+use configtx::validator::consenters::address;
 
-use crate::config::checks::replacement::{changed_entry, new_address};
+use crate::config::checks::verdict::Usage;
 use crate::config::checks::votes::{self, Evidence};
-use crate::consenters::{is_at_same_address, is_same_consenter, is_same_node, only_in};
-use crate::membership::Transition;
+use crate::membership::{NodeChange, Transition};
 use crate::peers::gateway::Orderers;
 
-/// Who looks after the nodes that an update adds.
-#[derive(Clone, Debug, Default, PartialEq, Eq)]
-pub(crate) enum Kind {
-    /// The node may start only after the update, as Fabric's procedures allow.
-    #[default]
-    Single,
-    /// The node's operator submits the step, which joins the node.
-    Plan,
-    /// The operator has joined the node at this address, so any member can submit the steps of `replace-consenter`.
-    Replacement(String),
-}
-
-#[derive(Clone, Debug, Default)]
-pub(crate) struct Options {
-    pub(crate) kind: Kind,
-    /// For `remove-consenter`, because Fabric's orderers connect only to their leader.
-    pub(crate) skips_connections: bool,
-    /// For `channel update`: scripts written for osnadmin expect the node's own refusal, and no wait for the block.
-    pub(crate) returns_node_response: bool,
-}
-
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum Before {
-    /// The gateways of Fabric's peers do not need the addresses and certificates that the update withdraws.
-    Gateways,
-    /// The operator runs the node that moves to this address. It gets no blocks until the others know the address.
-    Own(String),
-    /// The operator runs the new node at this address, and it has joined the channel and caught up.
-    CaughtUp(String),
-    /// The nodes of the plan's earlier steps vote.
-    Arrivals,
-    /// The replacement at this address has caught up, and votes if it is already a consenter.
-    Replacement(String),
+#[derive(Debug)]
+pub(super) enum Condition {
     /// The channel has enough consenters for a quorum without the node that leaves its address.
     Independent,
+    /// The operator runs the node that moves to this address. It gets no blocks until the others know the address.
+    Own(String),
+    /// The new node at this address has joined the channel and caught up.
+    Joined(String),
+    /// The nodes of the plan's earlier steps vote.
+    Arrivals,
+    /// The node is ready for its change.
+    Ready(Box<NodeChange>),
     /// The unchanged consenters form a quorum.
     Quorum(Evidence),
     /// The consenters that remain after a removal reach each other.
     Connected(Evidence),
+    /// Every consenter runs with the keys of its BFT entry.
     ReadyForBft(Evidence),
-    /// The node that takes over a consenter's entry is able to do so.
-    Successor,
+    /// The gateways of Fabric's peers do not need the addresses and certificates that the update withdraws.
+    Gateways,
 }
 
-#[derive(Debug, PartialEq, Eq)]
-pub(crate) enum After {
-    /// The new consenter at this address votes, if it has been seen running.
-    Votes(String),
-    SuccessorVotes,
-    /// The remaining consenters order.
-    Ordering,
-}
-
-#[derive(Debug, Default, PartialEq, Eq)]
-pub(crate) struct Conditions {
-    pub(crate) before: Vec<Before>,
-    pub(crate) after: Vec<After>,
-}
-
-pub(crate) fn conditions(transition: Transition<'_>, options: &Options) -> Conditions {
-    let mut conditions = Conditions::default();
-    // Nobody inspects the channel between the steps of a plan, so each step needs evidence.
-    let evidence = match options.kind {
-        Kind::Single => Evidence::Optional,
-        Kind::Plan | Kind::Replacement(_) => Evidence::Required,
-    };
-    if !transition.is_migration() {
-        conditions.add_for_consenters(transition, options, evidence);
+pub(super) fn conditions(transition: Transition<'_>, usage: Usage) -> Vec<Condition> {
+    let mut conditions = if !transition.is_migration() {
+        for_consenters(transition, usage)
     } else if transition.after.orderer().is_bft() {
-        conditions.before.push(Before::ReadyForBft(evidence));
-    }
+        vec![Condition::ReadyForBft(evidence(usage))]
+    } else {
+        Vec::new()
+    };
     // Last, so that nobody restarts peers for an update that is then refused.
     if Orderers::new(transition.before).withdraws(&Orderers::new(transition.after)) {
-        conditions.before.push(Before::Gateways);
+        conditions.push(Condition::Gateways);
     }
     conditions
 }
 
-impl Conditions {
-    fn add_for_consenters(&mut self, transition: Transition<'_>, options: &Options, evidence: Evidence) {
-        let Transition { before, after } = transition;
-        let changes_nodes = !only_in(before, after).is_empty() || !only_in(after, before).is_empty();
-        match &options.kind {
-            Kind::Plan if changes_nodes => {
-                self.before.extend(new_nodes(transition));
-                self.before.push(Before::Arrivals);
-            }
-            Kind::Replacement(node) => self.before.push(Before::Replacement(node.clone())),
-            Kind::Plan | Kind::Single => {}
-        }
-        if votes::change(transition).is_some() {
-            self.before.push(Before::Independent);
-            // Raft nodes check their quorum themselves, except before a move.
-            let nodes_check = !before.orderer().is_bft() && new_address(before, after).is_none();
-            self.before
-                .extend(match (nodes_check, options.returns_node_response) {
-                    (true, true) => None,
-                    (false, false) => Some(Before::Quorum(Evidence::Required)),
-                    _ => Some(Before::Quorum(evidence)),
-                });
-        }
-        let is_removal = entries(after).len() < entries(before).len();
-        if is_removal && !options.skips_connections {
-            self.before.push(Before::Connected(evidence));
-        }
-        // A plan confirms its moves as arrivals, which also covers the steps of an interrupted run.
-        let has_successor = options.kind == Kind::Single && changed_entry(before, after).is_some();
-        if has_successor {
-            self.before.push(Before::Successor);
-        }
-        if has_successor && !options.returns_node_response {
-            self.after.push(After::SuccessorVotes);
-        } else {
-            self.after
-                .extend(transition.added().into_iter().map(After::Votes));
-        }
-        if is_removal && !options.returns_node_response {
-            self.after.push(After::Ordering);
-        }
+/// Nobody inspects the channel between the steps of a plan, so each step needs evidence.
+fn evidence(usage: Usage) -> Evidence {
+    match usage {
+        Usage::PlanStep | Usage::SignedStep => Evidence::Required,
+        Usage::Single | Usage::Advisory => Evidence::Optional,
     }
 }
 
-fn new_nodes(transition: Transition<'_>) -> Vec<Before> {
-    let (old, mut new) = (entries(transition.before), entries(transition.after));
-    // On BFT, another node can take over a consenter's address in one update.
-    let is_known = if transition.after.orderer().is_bft() {
-        is_same_consenter
-    } else {
-        is_at_same_address
-    };
-    new.retain(|entry| !old.iter().any(|one| is_known(one, entry)));
-    let condition = |entry| {
-        if old.iter().any(|one| is_same_node(one, entry)) {
-            Before::Own(address(entry))
-        } else {
-            Before::CaughtUp(address(entry))
-        }
-    };
-    new.iter().map(condition).collect()
+fn for_consenters(transition: Transition<'_>, usage: Usage) -> Vec<Condition> {
+    let (mut changes, evidence) = (transition.changes(), evidence(usage));
+    let is_bft = transition.after.orderer().is_bft();
+    let changes_votes = votes::change(transition).is_some();
+    let has_removal = changes
+        .iter()
+        .any(|change| matches!(change, NodeChange::Remove(_)));
+    // Raft nodes check their quorum themselves, except before a move.
+    let nodes_check = !is_bft
+        && !changes
+            .iter()
+            .any(|change| matches!(change, NodeChange::Move { .. }));
+    let mut conditions = Vec::from_iter(changes_votes.then_some(Condition::Independent));
+    // A single update may precede the start of its node, as Fabric's procedures allow.
+    if evidence == Evidence::Required {
+        // A failed node must not hold up the replacement of a CA.
+        changes.retain(|change| !matches!(change, NodeChange::Renew(_)));
+        conditions.extend(changes.iter().filter_map(|change| in_plan(change, is_bft)));
+        conditions.extend((!changes.is_empty()).then_some(Condition::Arrivals));
+    }
+    conditions.extend(changes.into_iter().map(Box::new).map(Condition::Ready));
+    if changes_votes {
+        conditions.extend(match (nodes_check, usage == Usage::Advisory) {
+            (true, true) => None,
+            (false, false) => Some(Condition::Quorum(Evidence::Required)),
+            (true, false) | (false, true) => Some(Condition::Quorum(evidence)),
+        });
+    }
+    conditions.extend(has_removal.then_some(Condition::Connected(evidence)));
+    conditions
+}
+
+fn in_plan(change: &NodeChange, is_bft: bool) -> Option<Condition> {
+    match change {
+        NodeChange::Add(new) | NodeChange::Replace { new, .. } => Some(Condition::Joined(address(new))),
+        // On BFT, another node can take over a consenter's address in one update.
+        NodeChange::Rekey { to, .. } => is_bft.then(|| Condition::Joined(address(to))),
+        NodeChange::Move { to, .. } => Some(Condition::Own(address(to))),
+        NodeChange::Remove(_) | NodeChange::Renew(_) => None,
+    }
 }
 
 #[cfg(test)]

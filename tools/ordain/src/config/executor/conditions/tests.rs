@@ -1,53 +1,55 @@
 use super::*;
 use crate::testing::{BFT, RAFT, file, genesis};
 
-fn options(command: &str) -> Options {
-    Options {
-        kind: match command {
-            "plan" => Kind::Plan,
-            "replace-consenter" => Kind::Replacement("a:12".to_owned()),
-            _ => Kind::Single,
-        },
-        skips_connections: command == "remove-consenter",
-        returns_node_response: command == "channel update",
-    }
-}
-
-/// The change of the nodes, the command, and the conditions before and after it. The nodes are written as for [`file`],
-/// and `bft` selects that consensus type. A `?` marks a condition that needs no evidence.
+/// The change of the nodes, the command, and the conditions. The nodes are written as for [`file`], and `bft` selects
+/// that consensus type. A `?` marks a condition that needs no evidence.
 #[rustfmt::skip]
 const TABLE: &[(&str, &str, &str)] = &[
-    ("10 11 12 > 10 11 12", "single", ">"),
-    ("10 11 12 > 10 11 12", "plan", ">"),
+    ("10 11 12 > 10 11 12", "single", ""),
+    ("10 11 12 > 10 11 12", "plan", ""),
     // An addition.
-    ("10 11 > 10 11 12", "single", "Independent Quorum? > Votes(a:12)"),
-    ("10 11 > 10 11 12", "plan", "CaughtUp(a:12) Arrivals Independent Quorum > Votes(a:12)"),
-    ("10 11 > 10 11 12", "replace-consenter", "Replacement(a:12) Independent Quorum > Votes(a:12)"),
-    ("bft 10 11 12 > bft 10 11 12 13", "single", "Independent Quorum > Votes(a:13)"),
-    ("10 11 > 10 11 12", "channel update", "Independent > Votes(a:12)"),
+    ("10 11 > 10 11 12", "single", "Independent Add Quorum?"),
+    ("10 11 > 10 11 12", "plan", "Independent Joined(a:12) Arrivals Add Quorum"),
+    ("bft 10 11 12 > bft 10 11 12 13", "single", "Independent Add Quorum"),
+    ("10 11 > 10 11 12", "channel update", "Independent Add"),
     // A removal.
-    ("10 11 12 > 10 11", "single", "Independent Quorum? Connected? Gateways > Ordering"),
-    ("10 11 12 > 10 11", "remove-consenter", "Independent Quorum? Gateways > Ordering"),
-    ("10 11 12 > 10 11", "plan", "Arrivals Independent Quorum Connected Gateways > Ordering"),
-    ("10 12 11 > 10 12", "replace-consenter", "Replacement(a:12) Independent Quorum Connected Gateways > Ordering"),
-    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Quorum Connected? Gateways > Ordering"),
-    ("10 11 12 > 10 11", "channel update", "Independent Connected? Gateways >"),
-    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Quorum? Connected? Gateways >"),
+    ("10 11 12 > 10 11", "single", "Independent Remove Quorum? Connected? Gateways"),
+    ("10 11 12 > 10 11", "plan", "Independent Arrivals Remove Quorum Connected Gateways"),
+    ("10 11 12 > 10 12", "plan", "Independent Arrivals Remove Quorum Connected Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Remove Quorum Connected? Gateways"),
+    ("10 11 12 > 10 11", "channel update", "Independent Remove Connected? Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Remove Quorum? Connected? Gateways"),
     // A move.
-    ("10 11 12 > 10 11 12@20", "single", "Independent Quorum Successor Gateways > SuccessorVotes"),
-    ("10 11 12 > 10 11 12@20", "plan", "Own(a:20) Arrivals Independent Quorum Gateways >"),
+    ("10 11 12 > 10 11 12@20", "single", "Independent Move Quorum Gateways"),
+    ("10 11 12 > 10 11 12@20", "plan", "Independent Own(a:20) Arrivals Move Quorum Gateways"),
+    // A new node takes the address that another node leaves.
+    ("bft 10 11 12 13 > bft 10 11 12 13@20 14@13", "single", "Independent Move Add Quorum"),
     // New keys at the same address.
-    ("10 11 12 > 10 11 13@12", "single", "Independent Quorum? Successor > SuccessorVotes"),
-    ("10 11 12 > 10 11 13@12", "plan", "Arrivals Independent Quorum >"),
+    ("10 11 12 > 10 11 13@12", "single", "Independent Rekey Quorum?"),
+    ("10 11 12 > 10 11 13@12", "plan", "Independent Arrivals Rekey Quorum"),
+    ("bft 10 11 12 13 > bft 10 11 12 14@13", "plan", "Independent Joined(a:13) Arrivals Rekey Quorum"),
     // Another node gets a consenter's ID.
-    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Quorum Successor Gateways > SuccessorVotes"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "CaughtUp(a:14) Arrivals Independent Quorum Gateways > Votes(a:14)"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Quorum? Successor Gateways > Votes(a:14)"),
-    ("bft 10 11 12 13 > bft 10 11 12 14@13", "plan", "CaughtUp(a:13) Arrivals Independent Quorum >"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Replace Quorum Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "Independent Joined(a:14) Arrivals Replace Quorum Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Replace Quorum? Gateways"),
     // A migration.
-    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? Gateways >"),
-    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft Gateways >"),
+    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? Gateways"),
+    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft Gateways"),
 ];
+
+/// Names a node's change by its kind.
+fn name(condition: &Condition) -> String {
+    if let Condition::Ready(change) = condition {
+        return format!("{change:?}")
+            .chars()
+            .take_while(char::is_ascii_alphabetic)
+            .collect();
+    }
+    format!("{condition:?}")
+        .replace("(Required)", "")
+        .replace("(Optional)", "?")
+        .replace('"', "")
+}
 
 #[test]
 fn conditions_follow_from_the_two_configs() {
@@ -58,11 +60,15 @@ fn conditions_follow_from_the_two_configs() {
     for (change, command, expected) in TABLE {
         let (before, after) = change.split_once(" > ").unwrap();
         let (before, after) = (&config(before), &config(after));
-        let found = conditions(Transition { before, after }, &options(command));
-        let found = format!("{:?} > {:?}", found.before, found.after)
-            .replace("(Required)", "")
-            .replace("(Optional)", "?")
-            .replace(['[', ']', ',', '"'], "");
-        assert_eq!(found.trim(), *expected, "{change}, {command}");
+        let usage = match *command {
+            "plan" => Usage::SignedStep,
+            "channel update" => Usage::Advisory,
+            _ => Usage::Single,
+        };
+        let found: Vec<_> = conditions(Transition { before, after }, usage)
+            .iter()
+            .map(name)
+            .collect();
+        assert_eq!(found.join(" "), *expected, "{change}, {command}");
     }
 }

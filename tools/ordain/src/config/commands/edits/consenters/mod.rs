@@ -173,8 +173,6 @@ pub(crate) struct RemoveConsenter {
 }
 
 impl Edit for RemoveConsenter {
-    const SKIPS_CONNECTIONS: bool = true;
-
     fn apply(&self, config: Config) -> Result<Config, Failure> {
         Ok(consenter::remove_consenter(config, &self.address)?)
     }

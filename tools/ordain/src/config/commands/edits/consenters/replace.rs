@@ -5,14 +5,15 @@ use client::config_edit::bft_consenter;
 use client::config_edit::consenter::{self, ReplacementStep, replacement_steps};
 use configtx::Bundle;
 use configtx::validator::consenters::{address, check_raft_ids, entries};
-use protos::wire::common::Config;
+use protos::wire::common::{Config, Consenter};
 use sdk::connection::Address;
 
 use super::{CertificateArgs, IdentityArgs, ProgressArgs};
 use crate::config::checks::preflight;
-use crate::config::checks::replacement::is_consenter;
+use crate::config::checks::verdict::Usage;
 use crate::config::commands::task::ChangeArgs;
-use crate::config::executor::conditions::Kind;
+use crate::config::executor::Executor;
+use crate::config::executor::nodes::{Arrival, Submitter};
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::review::report::Report;
@@ -87,7 +88,7 @@ impl ReplaceConsenter {
                     .await?;
             }
             Remaining::BothSteps => Box::pin(nodes.propose(&session, current, &login, &how)).await?,
-            Remaining::Rest(step) => Box::pin(nodes.resume(&session, &current, step, how)).await?,
+            Remaining::Rest(step) => Box::pin(nodes.resume(&session, &current, step, &how)).await?,
         }
         warn(&advice);
         Ok(())
@@ -168,35 +169,39 @@ impl Nodes {
         session: &Session,
         current: &Bundle,
         step: Option<ReplacementStep>,
-        mut how: ChangeArgs,
+        how: &ChangeArgs,
     ) -> Result<(), Failure> {
-        let new = Watch::new(session, current, self.new.clone()).await?;
-        how.options.kind = Kind::Replacement(self.new.to_string());
-        how.change(session, |config| match step {
+        let edit = |config| match step {
             Some(step) => self.step(config, step),
             None => Ok(config),
-        })
-        .await?;
+        };
+        let end = preflight::new_config(current, edit(current.config().clone())?)?;
+        let missing = || Failure::new(format!("{} is not a consenter", self.new));
+        let entry = entry(&end, &self.new).ok_or_else(missing)?;
+        let has_moved = step.is_none() && self.has_moved(session, &entry).await?;
+        let arrivals = [Arrival {
+            entry,
+            node: Watch::new(session, current, self.new.clone()).await?,
+            former: has_moved.then(|| self.old.to_string()),
+            submitter: Submitter::Anyone,
+        }];
+        let executor = Executor {
+            usage: Usage::SignedStep,
+            arrivals: &arrivals,
+            ..how.executor(session)
+        };
+        how.change_with(&executor, session, edit).await?;
         if how.submits() && !how.send.no_wait {
-            let has_moved = step.is_none() && self.has_moved(session, current).await?;
-            let former = has_moved.then(|| self.old.to_string());
-            new.confirm(former.as_deref(), current, how.send.wait_max).await?;
+            arrivals[0].confirm(&end, how.send.wait_max).await?;
         }
         Ok(())
     }
 
-    /// Whether the consenter at the new address is the node that had the old one.
-    async fn has_moved(&self, session: &Session, current: &Bundle) -> Result<bool, Failure> {
-        let entry = |config: &Bundle, node: &Address| {
-            entries(config)
-                .into_iter()
-                .find(|entry| address(entry) == node.to_string())
-        };
+    /// Whether the consenter `new` is the node that had the old address.
+    async fn has_moved(&self, session: &Session, new: &Consenter) -> Result<bool, Failure> {
         let earlier = find_config(session, |config| is_consenter(config, &self.old)).await?;
-        let pair = earlier
-            .and_then(|earlier| entry(&earlier, &self.old))
-            .zip(entry(current, &self.new));
-        Ok(self.old != self.new && pair.is_some_and(|(old, new)| is_same_node(&old, &new)))
+        let old = earlier.and_then(|earlier| entry(&earlier, &self.old));
+        Ok(self.old != self.new && old.is_some_and(|old| is_same_node(&old, new)))
     }
 
     /// The command cannot tell whether a node that does not vote now has the consenter's log.
@@ -230,6 +235,17 @@ impl Nodes {
         }
         peers::endpoint_advice(config, &self.old.to_string(), Some(&self.new.to_string()))
     }
+}
+
+/// Compares the spelling, as the edits of a config do.
+fn entry(config: &Bundle, node: &Address) -> Option<Consenter> {
+    entries(config)
+        .into_iter()
+        .find(|entry| address(entry) == node.to_string())
+}
+
+fn is_consenter(config: &Bundle, node: &Address) -> bool {
+    entry(config, node).is_some()
 }
 
 /// After such a change, a removed consenter may already have a successor.
