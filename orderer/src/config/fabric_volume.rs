@@ -5,6 +5,7 @@ use std::path::{Path, PathBuf};
 use std::str::FromStr;
 
 use ::settings::{SettingsError, Values};
+use protos::ChannelId;
 
 use super::keys::NOT_IN_FABRIC;
 use super::{Config, ConfigError, Environment};
@@ -17,6 +18,8 @@ pub(crate) const VERSION_VARIABLE: &str = "ORDERER_FILELEDGER_FABRICVERSION";
 pub(crate) const OWN_FOLDER: &str = "_ordain";
 /// Holds Ordain's blocks while it owns the volume.
 pub(crate) const OWNED_BLOCKS: &str = "chains/_ordain";
+/// Holds Fabric's channel directories while Ordain owns the volume.
+pub(crate) const OLD_BLOCKS: &str = "_fabric";
 /// A false channel that Fabric fails to open. It sorts first, and Fabric prints its name.
 pub(crate) const FENCE: &str = "chains/!Ordain-owns-this-directory--hand-it-back-first";
 /// The file that a running Fabric has locked.
@@ -63,6 +66,12 @@ impl FabricVolume {
 pub(crate) fn is_shared(location: &Path) -> bool {
     let names = [OWN_FOLDER, FENCE, MOVE_MARKER];
     names.iter().any(|name| location.join(name).exists())
+}
+
+/// Returns the directory of Fabric's block files of `channel`, or the place for a new one.
+pub(crate) fn fabric_folder(location: &Path, channel: &ChannelId) -> PathBuf {
+    let [old, current] = [OLD_BLOCKS, "chains"].map(|name| location.join(name).join(channel.as_str()));
+    if old.is_dir() { old } else { current }
 }
 
 /// The direction in which a volume changes its owner.

@@ -196,6 +196,9 @@ pub(crate) async fn interrupted_append_replaces_pruned_blocks_only_if_valid() {
         .data_folder()
         .join("chains/fixture/blockfile_000000");
     let old = fs::read(&file).expect("a file");
+    let file = cluster.members[0]
+        .data_folder()
+        .join("_fabric/fixture/blockfile_000000");
     let height = fabric_chain(&cluster, 0, cluster.channel()).len();
     cluster.set_ledger(0, "SegmentSize", "4 KB");
     take_over(&mut cluster, 0).await.expect("a takeover");

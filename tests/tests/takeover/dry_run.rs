@@ -165,7 +165,8 @@ pub(crate) async fn missing_write_access_is_found() {
     ended_with(0, &unprivileged_dry_run(&cluster));
     for name in [
         "data/chains",
-        "data/chains/second/blockfile_000000",
+        "data/_fabric",
+        "data/_fabric/second/blockfile_000000",
         "data/index/LOCK",
         "data/pendingops",
         "wal/fixture",

@@ -49,7 +49,13 @@ pub(crate) async fn index_is_kept_while_only_the_last_files_grow() {
         let file = chains.join("second/blockfile_000000");
         let before = fs::read(&file).expect("a file");
         // A power failure during an earlier attempt can leave anything after the old blocks.
-        let add_zeros = |_: &Path| fs::write(&file, [&before[..], &[0; 9000]].concat()).expect("a file");
+        let add_zeros = |data: &Path| {
+            fs::write(
+                data.join("_fabric/second/blockfile_000000"),
+                [&before[..], &[0; 9000]].concat(),
+            )
+            .expect("a file")
+        };
         round_trip(&mut cluster, add_zeros, KEPT).await;
         assert!(index_files(&cluster) == index);
         assert_eq!(files_below(&chains), names);
@@ -60,18 +66,20 @@ pub(crate) async fn index_is_kept_while_only_the_last_files_grow() {
 pub(crate) async fn index_is_deleted_unless_the_files_are_as_recorded() {
     type Change = fn(&Path);
     let nothing: Change = |_| {};
-    let free: Change = |data| fs::remove_file(data.join("chains/second/blockfile_000000")).expect("a file");
+    let free: Change = |data| fs::remove_file(data.join("_fabric/second/blockfile_000000")).expect("a file");
     let add_file: Change = |data| fs::write(data.join("chains/second/blockfile_000001"), "").expect("a file");
+    let add_old_file: Change =
+        |data| fs::write(data.join("_fabric/second/blockfile_000001"), "").expect("a file");
     let remove_file: Change =
-        |data| fs::remove_file(data.join("chains/second/blockfile_000001")).expect("a file");
+        |data| fs::remove_file(data.join("_fabric/second/blockfile_000001")).expect("a file");
     let add_channel: Change = |data| fs::create_dir(data.join("chains/gone")).expect("a folder");
-    let remove_channel: Change = |data| fs::remove_dir(data.join("chains/gone")).expect("a folder");
+    let remove_channel: Change = |data| fs::remove_dir(data.join("_fabric/gone")).expect("a folder");
     // A volume can lack the recorded positions.
     let forget: Change =
         |data| fs::remove_file(data.with_file_name("wal/_ordain/fenced/positions.json")).expect("a file");
     for (under_fabric, under_ordain) in [
         (nothing, free),
-        (nothing, add_file),
+        (nothing, add_old_file),
         (add_file, remove_file),
         (add_channel, remove_channel),
         (nothing, forget),
@@ -94,7 +102,7 @@ pub(crate) async fn index_on_another_mount_is_emptied() {
     assert_ledger_tool(&cluster, &["take-over"], 0, "took over");
     let _other = move_to_another_mount(&data.join("index"));
     fs::create_dir(data.join("index/lost+found")).expect("a folder");
-    let free = |data: &Path| fs::remove_file(data.join("chains/second/blockfile_000000")).expect("a file");
+    let free = |data: &Path| fs::remove_file(data.join("_fabric/second/blockfile_000000")).expect("a file");
     round_trip(&mut cluster, free, REBUILT).await;
     assert!(data.join("index").is_dir() && index_files(&cluster).is_empty());
     assert!(!data.join("index/lost+found").exists());

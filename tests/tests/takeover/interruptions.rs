@@ -21,6 +21,7 @@ const APPEND_CALLS_MIN: usize = 60;
 const MOVE_CALLS_MIN: usize = 6;
 const NATIVE_MOVE_CALLS_MIN: usize = 30;
 const OWN_BLOCKS: &str = "_ordain/chains";
+const OLD_BLOCKS: &str = "_fabric";
 const PUBLISHED_BLOCKS: &str = "chains/_ordain";
 
 struct Fault<'a> {
@@ -51,6 +52,10 @@ impl Fault<'_> {
         );
         let is_published = || data.join(PUBLISHED_BLOCKS).exists();
         assert!(is_fenced() || !is_published(), "{context}");
+        assert!(
+            is_owned() || files_below(&data.join(OLD_BLOCKS)).is_empty(),
+            "{context}"
+        );
         let is_injected = String::from_utf8_lossy(&output.stderr).contains("fault injected");
         assert!(is_injected || output.status.success(), "{context}");
         if !output.status.success() {
@@ -65,9 +70,10 @@ impl Fault<'_> {
                 is_owned(),
                 is_fenced(),
                 is_published(),
-                data.join(OWN_BLOCKS).is_symlink()
+                data.join(OWN_BLOCKS).is_symlink(),
+                !data.join("chains/fixture").exists()
             ],
-            [command == "take-over"; 4],
+            [command == "take-over"; 5],
             "{context}"
         );
         assert!(fabric_files(cluster) == *valid, "{context}");
@@ -77,7 +83,7 @@ impl Fault<'_> {
 
 /// Makes Fabric's files look as if Ordain had extended one channel, joined another one, and removed a third.
 fn outdate(cluster: &Cluster) {
-    let chains = cluster.members[0].data_folder().join("chains");
+    let chains = cluster.members[0].data_folder().join(OLD_BLOCKS);
     truncate(&chains.join("fixture/blockfile_000000"), |bytes| {
         bytes.len() - 3000
     });
@@ -167,6 +173,10 @@ async fn interrupt_each_append(kind: &str) {
 
 /// Gives an owned volume the layout of versions 0.6.0 and 0.7.0.
 fn unpublish(data: &Path) {
+    for name in ["fixture", "second"] {
+        fs::rename(data.join(OLD_BLOCKS).join(name), data.join("chains").join(name)).expect("a folder");
+    }
+    fs::remove_dir(data.join(OLD_BLOCKS)).expect("a folder");
     fs::remove_file(data.join(OWN_BLOCKS)).expect("the link");
     fs::rename(data.join(PUBLISHED_BLOCKS), data.join(OWN_BLOCKS)).expect("a folder");
 }
@@ -200,7 +210,7 @@ async fn interrupt_each_move(kind: &str) {
         interrupt(&cluster);
         start_without_variable(&mut cluster, 0).await.expect("a start");
         assert!(
-            data.join(PUBLISHED_BLOCKS).join("second").is_dir(),
+            data.join(PUBLISHED_BLOCKS).join("second").is_dir() && !data.join("chains/second").exists(),
             "at call {at}"
         );
         extend_known_chain(&cluster, &[0], &name, &mut chain).await;
@@ -289,6 +299,22 @@ pub(crate) async fn copy_in_place_of_the_link_is_refused() {
         .await
         .expect_err("a refusal");
     assert!(error.contains("must be a link"), "{error}");
+}
+
+pub(crate) async fn fabrics_channels_leave_chains_until_the_hand_back() {
+    let mut cluster = sole_node();
+    let data = cluster.members[0].data_folder();
+    take_over(&mut cluster, 0).await.expect("a takeover");
+    order_in_both_channels(&cluster).await;
+    cluster.stop(&[0]);
+    assert!(!data.join("chains/fixture").exists());
+    fs::create_dir(data.join("chains/fixture")).expect("a folder");
+    assert_ledger_tool(&cluster, &["hand-back"], 0, "will keep its index");
+    assert!(data.join("chains/fixture/blockfile_000000").is_file() && !data.join(OLD_BLOCKS).exists());
+
+    fs::create_dir(data.join(OLD_BLOCKS)).expect("a folder");
+    fs::rename(data.join("chains/second"), data.join(OLD_BLOCKS).join("second")).expect("a folder");
+    assert_ledger_tool(&cluster, &["take-over"], 1, "from an earlier takeover");
 }
 
 pub(crate) async fn link_to_deleted_blocks_is_dropped_only_if_fabric_owns_the_volume() {

@@ -90,6 +90,7 @@ fn main() -> ExitCode {
         interruptions::crash_while_moving_older_blocks_loses_nothing,
         interruptions::full_disk_while_moving_older_blocks_loses_nothing,
         interruptions::copy_in_place_of_the_link_is_refused,
+        interruptions::fabrics_channels_leave_chains_until_the_hand_back,
         interruptions::link_to_deleted_blocks_is_dropped_only_if_fabric_owns_the_volume,
         interruptions::crash_while_appending_keeps_the_index,
         interruptions::full_disk_while_appending_keeps_the_index,

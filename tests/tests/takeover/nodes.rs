@@ -173,7 +173,7 @@ pub(crate) async fn extend_known_chain(
 }
 
 /// Returns Fabric's files on node 0, by their paths in the node's folder. A channel's block files are concatenated
-/// under the path of their folder.
+/// under the path that their folder has while Fabric owns the volume.
 pub(crate) fn fabric_files(cluster: &Cluster) -> BTreeMap<PathBuf, Vec<u8>> {
     let (member, mut files) = (&cluster.members[0], BTreeMap::<_, Vec<u8>>::new());
     for folder in [member.data_folder(), member.wal_folder(), member.snap_folder()] {
@@ -182,6 +182,9 @@ pub(crate) fn fabric_files(cluster: &Cluster) -> BTreeMap<PathBuf, Vec<u8>> {
                 .strip_prefix(member.folder())
                 .expect("a relative path")
                 .to_owned();
+            if let Ok(rest) = name.strip_prefix("data/_fabric") {
+                name = Path::new("data/chains").join(rest);
+            }
             if name.to_string_lossy().contains("blockfile_") {
                 name.pop();
             }

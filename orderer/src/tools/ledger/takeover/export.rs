@@ -12,7 +12,6 @@ use protos::{BlockNumber, Height, SealedBlock};
 use super::Takeover;
 use super::own_ledger::OwnLedger;
 use super::volume::{Sizes, at};
-use crate::tools::ledger::folder::contents::chain_folder;
 use crate::tools::ledger::sequence::Sequence;
 
 pub(super) struct BlockExport {
@@ -42,7 +41,7 @@ impl BlockExport {
         recorded: Option<FabricPosition>,
     ) -> Result<Self, Failure> {
         let mut export = Self {
-            folder: chain_folder(&takeover.fabric_data(), &ledger.name),
+            folder: takeover.fabric_folder(&ledger.name),
             ledger,
             height,
             start: Start::EmptyFolder,

@@ -1,9 +1,12 @@
 //! The steps of a hand-back. Until the owner changes, Ordain's files are authoritative and Ordain may run again, so
 //! every attempt converts the logs from scratch.
 
+use std::collections::BTreeMap;
 use std::path::{Path, PathBuf};
 
 use cli::Failure;
+use consensus::meter::NoMeter;
+use consensus::saving::{Exit, Exits};
 use ledger::disk::RealDisk;
 use ledger::{FabricBlocks, LedgerFactory};
 use protos::ChannelId;
@@ -12,9 +15,9 @@ use super::export::BlockExport;
 use super::plan::{ChannelPlan, Options, Plan};
 use super::volume::{INDEX, at, check_writable, copy_joins};
 use super::{Caller, Takeover, in_channel};
-use crate::config::fabric_volume::{FABRIC_LOCK, FENCE, FabricVersion, FabricVolume};
+use crate::config::fabric_volume::{FABRIC_LOCK, FENCE, FabricVersion, FabricVolume, OLD_BLOCKS};
 use crate::server::ownership::{Owner, remove_folder, rename};
-use crate::tools::ledger::folder::contents::{CHAINS, JOINS, REMOVALS, chain_folder};
+use crate::tools::ledger::folder::contents::{CHAINS, JOINS, REMOVALS};
 use crate::tools::ledger::folder::{Folder, entries};
 
 /// Keeps the files that are moved out of Fabric's data directory, in numbered subfolders.
@@ -52,9 +55,10 @@ impl Takeover<'_> {
                 return self.check_never_taken_over();
             }
             let ledgers = self.open_ledgers()?;
+            let mut channels = BTreeMap::new();
             if let Owner::Ordain { previous } = self.fabric.owner()? {
                 target = target.or(previous);
-                self.export(
+                channels = self.export(
                     &ledgers,
                     Options {
                         target,
@@ -63,6 +67,11 @@ impl Takeover<'_> {
                 )?;
             }
             self.fabric.set_owner(Owner::Fabric).map_err(at(location))?;
+            for (name, channel) in channels {
+                let mut exits = Exits::default();
+                exits.leave(channel.discarded, &Exit::Discarded);
+                exits.report(&name, &NoMeter);
+            }
             self.remove_own_logs()?;
             self.release_chains()
         };
@@ -134,12 +143,22 @@ impl Takeover<'_> {
         let (location, fabric) = (&self.fabric.location, self.fabric);
         let mut paths = vec![location.clone(), self.config.ledger.location.clone()];
         paths.extend(
-            [CHAINS, FENCE, INDEX, FABRIC_LOCK, PENDING, JOINS, REMOVALS].map(|name| location.join(name)),
+            [
+                CHAINS,
+                OLD_BLOCKS,
+                FENCE,
+                INDEX,
+                FABRIC_LOCK,
+                PENDING,
+                JOINS,
+                REMOVALS,
+            ]
+            .map(|name| location.join(name)),
         );
         paths.extend([&fabric.wal_dir, &fabric.snap_dir].map(PathBuf::clone));
         paths.extend(self.own_log_folders().map(Path::to_owned));
         for (name, channel) in &plan.channels {
-            paths.push(chain_folder(location, name));
+            paths.push(self.fabric_folder(name));
             paths.extend(channel.blocks().and_then(BlockExport::last_file));
             paths.extend(self.fabric_log_folders(name).map(|(folder, _)| folder));
         }
@@ -155,7 +174,11 @@ impl Takeover<'_> {
     }
 
     /// Makes Fabric's files equivalent to Ordain's.
-    fn export(&self, ledgers: &LedgerFactory, options: Options) -> Result<(), Failure> {
+    fn export(
+        &self,
+        ledgers: &LedgerFactory,
+        options: Options,
+    ) -> Result<BTreeMap<ChannelId, ChannelPlan>, Failure> {
         let location = &self.fabric.location;
         let lock = self.lock_fabric()?;
         let plan = self.plan(Some(ledgers), options)?;
@@ -169,11 +192,13 @@ impl Takeover<'_> {
             self.apply(name, channel, plan.keeps_index)
                 .map_err(in_channel(name))?;
         }
-        copy_joins(&self.config.ledger.location, location, &plan.joins)
+        self.return_old_blocks()?;
+        copy_joins(&self.config.ledger.location, location, &plan.joins)?;
+        Ok(plan.channels)
     }
 
     fn apply(&self, name: &ChannelId, plan: &ChannelPlan, keeps_index: bool) -> Result<(), Failure> {
-        let folder = chain_folder(&self.fabric.location, name);
+        let folder = self.fabric_folder(name);
         if !plan.keeps_folder() {
             self.set_aside_folder(name, &folder)?;
         } else if !keeps_index {
@@ -190,7 +215,7 @@ impl Takeover<'_> {
     }
 
     /// Fabric's folder of a channel may hold the last copy of its blocks.
-    fn set_aside_folder(&self, name: &ChannelId, folder: &Path) -> Result<(), Failure> {
+    pub(super) fn set_aside_folder(&self, name: &ChannelId, folder: &Path) -> Result<(), Failure> {
         if entries(folder)?.is_empty() {
             return remove_folder(folder).map_err(at(folder));
         }

@@ -8,6 +8,7 @@
 //! | `plan` | what a hand-back would change, and whether it can |
 //! | `import`, `export` | one channel's blocks |
 //! | `native` | gives a volume that Ordain has created the shared layout |
+//! | `old_blocks` | moves Fabric's channels out of `chains`, and back |
 //! | `own_blocks` | moves Ordain's blocks into Fabric's `chains`, and out again |
 //! | `own_ledger` | reads Ordain's blocks, also beside a running node |
 //! | `index` | whether Fabric's block index stays valid, and its deletion |
@@ -24,6 +25,7 @@ mod hand_back;
 mod import;
 mod index;
 mod native;
+mod old_blocks;
 mod own_blocks;
 mod own_ledger;
 mod plan;

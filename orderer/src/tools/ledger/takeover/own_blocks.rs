@@ -18,15 +18,29 @@ use atomic_file::sync_parent;
 use cli::Failure;
 use ledger::disk::RealDisk;
 
-use super::Takeover;
 use super::volume::{at, lock_ledgers};
+use super::{Caller, Takeover};
 use crate::config::fabric_volume::OWNED_BLOCKS;
 use crate::server::ownership::{Owner, rename};
 use crate::tools::ledger::folder::contents::CHAINS;
 
 impl Takeover<'_> {
-    /// Moves the blocks below Fabric's `chains` if Ordain owns the volume. The ledgers must be closed.
+    /// Replaces Fabric's blocks in `chains` with Ordain's, if Ordain owns the volume. The ledgers must be closed.
     pub(super) fn publish_blocks(&self) -> Result<(), Failure> {
+        self.move_own_blocks()?;
+        match self.withdraw_old_blocks() {
+            // A node must also start on a full disk, and tries again at its next start.
+            Err(failure) if self.caller == Caller::Node => {
+                self.warn(format!(
+                    "a copy of a channel's directory in chains lacks the new blocks: {failure}"
+                ));
+                Ok(())
+            }
+            result => result,
+        }
+    }
+
+    fn move_own_blocks(&self) -> Result<(), Failure> {
         let (own, published) = self.block_folders();
         let is_due = || matches!(self.fabric.owner(), Ok(Owner::Ordain { .. })) && !own.is_symlink();
         if !is_due() {

@@ -23,7 +23,7 @@ use crate::config::fabric_volume::FabricVersion;
 use crate::multichannel::manager::system::markers::Markers;
 use crate::server::ownership::remove_folder;
 use crate::tools::config_check::resources::are_on_different_mounts;
-use crate::tools::ledger::folder::contents::{Contents, chain_folder};
+use crate::tools::ledger::folder::contents::Contents;
 use crate::tools::ledger::import::members::OwnKey;
 
 /// The operator's choices for a hand-back.
@@ -46,6 +46,8 @@ pub(super) struct ChannelPlan {
     pub(super) ledger: Option<(Channel, BlockExport)>,
     /// `None` if Fabric's log stays.
     pub(super) log: Option<Files>,
+    /// The number of saved envelopes that the operator has chosen to lose.
+    pub(super) discarded: usize,
 }
 
 impl ChannelPlan {
@@ -183,8 +185,9 @@ impl<'a> Planner<'a> {
         let mut plan = ChannelPlan {
             ledger: self.plan_ledger(name)?,
             log: None,
+            discarded: 0,
         };
-        self.check_saved_envelopes(name, &log, plan.blocks())?;
+        plan.discarded = self.check_saved_envelopes(name, &log, plan.blocks())?;
         if !plan.keeps_folder() {
             self.check_movable(name)?;
         }
@@ -246,7 +249,7 @@ impl<'a> Planner<'a> {
 
     /// Fabric's folder of a channel can have become a mount after the takeover.
     fn check_movable(&self, name: &ChannelId) -> Result<(), Failure> {
-        let folder = chain_folder(&self.takeover.fabric_data(), name);
+        let folder = self.takeover.fabric_folder(name);
         if folder.is_symlink() || !are_on_different_mounts(&folder, &self.takeover.config.ledger.location) {
             return Ok(());
         }
@@ -262,19 +265,20 @@ impl<'a> Planner<'a> {
         check_for_fabric(&Bundle::from_block(block)?, self.options.target, false)
     }
 
-    /// Clients may have received SUCCESS for these envelopes, and Fabric cannot store them.
+    /// Clients may have received SUCCESS for these envelopes, and Fabric cannot store them. Returns their number.
     fn check_saved_envelopes(
         &self,
         name: &ChannelId,
         log: &LogState,
         blocks: Option<&BlockExport>,
-    ) -> Result<(), Failure> {
+    ) -> Result<usize, Failure> {
         // After a crash, the log also has envelopes that are in the newest blocks.
         let unordered = blocks.map(|blocks| {
             let read = |number| blocks.block(number)?.ok_or_else(missing_blocks);
             restore(name, &log.saved, blocks.height(), read, content)
         });
-        match unordered.as_ref().unwrap_or(&log.saved).envelopes.len() {
+        let count = unordered.as_ref().unwrap_or(&log.saved).envelopes.len();
+        match count {
             0 => {}
             count if self.options.discards_envelopes => {
                 self.takeover.report(&format!(
@@ -288,7 +292,7 @@ impl<'a> Planner<'a> {
                 ));
             }
         }
-        Ok(())
+        Ok(count)
     }
 }
 

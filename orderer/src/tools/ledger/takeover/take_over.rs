@@ -116,7 +116,10 @@ impl Takeover<'_> {
 
     fn unless_owned(&self, step: impl FnOnce() -> Result<(), Failure>) -> Result<(), Failure> {
         if self.fabric.owner()? == Owner::Fabric {
-            return step().map_err(|failure| self.failed("take over", failure));
+            return self
+                .check_no_old_blocks()
+                .and_then(|()| step())
+                .map_err(|failure| self.failed("take over", failure));
         }
         // Sync again, because the process that recorded the owner may have crashed before its sync.
         let record = self.fabric.owner_file();

@@ -20,7 +20,7 @@ use rustix::io::Errno;
 
 use super::channel::Channel;
 use super::{Takeover, megabytes};
-use crate::config::fabric_volume::FABRIC_LOCK;
+use crate::config::fabric_volume::{FABRIC_LOCK, OLD_BLOCKS};
 use crate::multichannel::manager::retry_while_locked;
 use crate::server::disk_guard::free_bytes;
 use crate::server::ownership::remove_folder;
@@ -102,7 +102,8 @@ impl Takeover<'_> {
     pub(super) fn fabric_channels(&self) -> Result<BTreeSet<ChannelId>, Failure> {
         let location = &self.fabric_data();
         let mut names = channels_in(&location.join(CHAINS), "")?;
-        names.retain(|name| chain_folder(location, name).is_dir());
+        names.extend(channels_in(&location.join(OLD_BLOCKS), "")?);
+        names.retain(|name| self.fabric_folder(name).is_dir());
         Ok(names)
     }
 
@@ -203,9 +204,9 @@ pub(super) struct Sizes {
 impl Sizes {
     /// A missing or unreadable chain counts as empty.
     pub(super) fn read(takeover: &Takeover<'_>, channel: &ChannelId) -> Self {
-        let folder = |location: &Path| RealDisk::at(&chain_folder(location, channel));
-        let own = Inspection::open(folder(&takeover.config.ledger.location)).ok();
-        let fabric = FabricBlocks::open(folder(&takeover.fabric_data()))
+        let own = chain_folder(&takeover.config.ledger.location, channel);
+        let own = Inspection::open(RealDisk::at(&own)).ok();
+        let fabric = FabricBlocks::open(RealDisk::at(&takeover.fabric_folder(channel)))
             .ok()
             .and_then(|mut blocks| {
                 if let Some(pruned) = own.as_ref().and_then(|own| own.first().0.checked_sub(1)) {
