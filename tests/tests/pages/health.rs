@@ -148,6 +148,33 @@ fn lost_channel_with_its_first_config_starts_no_second_chain() {
 }
 
 #[test]
+fn lost_channel_is_reported_until_it_is_joined_or_removed() {
+    let mut network = Network::ordering(1, "");
+    network.run("ordain channel create second; ordain channel create third; order --channel third");
+    network.run("stop_node 1; rm -r orderer1/data; start_node 1; ordain channel join --start-over; order");
+    for command in ["ordain status --once", "ordain doctor"] {
+        for channel in ["second", "third"] {
+            assert_reports(
+                &mut network,
+                command,
+                &format!("has joined channel {channel}, but"),
+            );
+        }
+    }
+    network.run("ordain channel join --channel second --start-over; ordain channel remove third --yes");
+    network.run("until ordain status --once; do sleep 0.2; done");
+    network.assert_fails("ordain channel remove third --yes", "does not exist");
+    network.assert_fails("ordain channel join --channel third", "has joined it before");
+    network.run("ordain channel join --channel third --start-over; order --channel third");
+    network.run("stop_node 1; rm -r orderer1/data; start_node 1; ordain channel join --start-over; order");
+    assert_reports(
+        &mut network,
+        "ordain status --once",
+        "has joined channel third, but",
+    );
+}
+
+#[test]
 fn second_chain_is_no_copy_of_the_first() {
     let mut network = Network::ordering(3, "");
     network.run(

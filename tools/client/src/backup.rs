@@ -12,6 +12,7 @@ use std::os::unix::fs::{FileExt as _, OpenOptionsExt as _};
 use std::path::{Path, PathBuf};
 
 use bytes::Bytes;
+use cli::Failure;
 use configtx::block_verify::verify_unlinked;
 use protos::block::Hash;
 use protos::block_file::{self, NUMBER_BYTES_MAX};
@@ -131,18 +132,48 @@ impl BlockCopy {
             }
             Err(TryLockError::Error(source)) => return Err(disk(source)),
         }
-        let mut copy = Self {
-            path: path.to_owned(),
-            file,
-            end: 0,
-            newest: None,
-            verifier: None,
-            tail: Vec::new(),
-            first,
-            configs,
-        };
+        let mut copy = Self::unread(path, Ok(file), first, configs)?;
         copy.read()?;
         Ok(copy)
+    }
+
+    /// Like [`open_from`](Self::open_from), but never changes the file, and fails unless it can be restored.
+    pub fn verify(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
+        let mut copy = Self::unread(path, File::open(path), first, configs)?;
+        copy.read()?;
+        copy.check_complete()?;
+        Ok(copy)
+    }
+
+    /// Returns the first block of the copy at `path`, without verifying it.
+    pub fn first_block(path: &Path) -> Result<SealedBlock, CopyError> {
+        let copy = Self::unread(path, File::open(path), BlockNumber::GENESIS, Vec::new())?;
+        match copy.record(0, copy.file_len()?)? {
+            Record::Complete(block, _) => Ok(block),
+            Record::Incomplete | Record::Malformed => Err(copy.broken("it does not begin with a block")),
+        }
+    }
+
+    fn unread(
+        path: &Path,
+        file: io::Result<File>,
+        first: BlockNumber,
+        configs: Vec<SealedBlock>,
+    ) -> Result<Self, CopyError> {
+        let path = path.to_owned();
+        match file {
+            Err(source) => Err(CopyError::Disk { path, source }),
+            Ok(file) => Ok(Self {
+                path,
+                file,
+                end: 0,
+                newest: None,
+                verifier: None,
+                tail: Vec::new(),
+                first,
+                configs,
+            }),
+        }
     }
 
     /// Number of the next block to append.
@@ -246,8 +277,12 @@ impl BlockCopy {
         config.filter(|_| self.first > BlockNumber::GENESIS)
     }
 
+    fn file_len(&self) -> Result<u64, CopyError> {
+        Ok(self.file.metadata().map_err(|source| self.disk(source))?.len())
+    }
+
     fn read(&mut self) -> Result<(), CopyError> {
-        let len = self.file.metadata().map_err(|source| self.disk(source))?.len();
+        let len = self.file_len()?;
         let last = loop {
             let (block, next) = match self.record(self.end, len)? {
                 Record::Complete(block, next) => (block, next),
@@ -325,6 +360,19 @@ impl BlockCopy {
             what: what.to_string(),
         }
     }
+}
+
+/// Fails if `path` is a backup, which an output file must not replace.
+pub fn refuse_overwrite(path: &Path) -> Result<(), Failure> {
+    // Reading a pipe would block.
+    if !path.is_file() || BlockCopy::first_block(path).is_err() {
+        return Ok(());
+    }
+    let what = format!(
+        "cannot replace {}: it is a backup, and may have the last copy of its blocks",
+        path.display()
+    );
+    Err(Failure::new(what).hint("choose another file"))
 }
 
 /// Error appending a block.

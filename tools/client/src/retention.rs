@@ -1,8 +1,10 @@
-//! Requests to prune a channel or accept its archive (`docs/operating/retention.md`). Fabric's orderers support neither.
+//! Requests to prune a channel, accept its archive (`docs/operating/retention.md`) or discard its saved envelopes. Fabric's
+//! orderers support none of them.
 
 use std::time::Duration;
 
-use node_api::participation::{ArchiveAcceptance, PruneReport};
+use bytes::Bytes;
+use node_api::participation::{ArchiveAcceptance, DISCARD_ENVELOPES, PruneReport};
 use protos::ChannelId;
 use reqwest::Method;
 use sdk::connection::Address;
@@ -22,6 +24,8 @@ pub struct PruneRequest {
     pub dry_run: bool,
     /// Also prune blocks that neither the archive nor another orderer has.
     pub last_copy: bool,
+    /// Prune only blocks with lower numbers.
+    pub before: Option<u64>,
 }
 
 /// Asks the admin listener of a node to prune.
@@ -43,11 +47,13 @@ impl PruneClient {
         let age = request
             .older_than
             .map(|age| format!("&olderThanSeconds={}", age.as_secs()));
+        let before = request.before.map(|number| format!("&before={number}"));
         let url = format!(
-            "{}/participation/v1/channels/{channel}/old-blocks?lastCopy={}{}",
+            "{}/participation/v1/channels/{channel}/old-blocks?lastCopy={}{}{}",
             self.base,
             request.last_copy,
-            age.unwrap_or_default()
+            age.unwrap_or_default(),
+            before.unwrap_or_default()
         );
         let method = if request.dry_run {
             Method::GET
@@ -76,11 +82,25 @@ impl PruneClient {
         self.send(Method::POST, url).await
     }
 
-    async fn send<T: DeserializeOwned>(&self, method: Method, url: String) -> Result<T, AdminError> {
+    /// Removes the channel from the node, together with the envelopes that a plain removal keeps for a rejoin.
+    pub async fn remove_with_envelopes(&self, channel: &ChannelId) -> Result<(), AdminError> {
+        let url = format!(
+            "{}/participation/v1/channels/{channel}?{DISCARD_ENVELOPES}",
+            self.base
+        );
+        self.body(Method::DELETE, url).await.map(drop)
+    }
+
+    async fn body(&self, method: Method, url: String) -> Result<Bytes, AdminError> {
         let (status, body) = answer(self.http.request(method, url), &self.base).await?;
         if !status.is_success() {
             return Err(refused(status, &body));
         }
+        Ok(body)
+    }
+
+    async fn send<T: DeserializeOwned>(&self, method: Method, url: String) -> Result<T, AdminError> {
+        let body = self.body(method, url).await?;
         serde_json::from_slice(&body).map_err(|error| AdminError::Malformed {
             reason: error.to_string(),
         })

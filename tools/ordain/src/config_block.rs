@@ -12,6 +12,7 @@ use configtx::{Bundle, keys, known_good};
 use protos::block::data_hash;
 use protos::{ChannelId, SealedBlock};
 
+use crate::joining::record::refuse_replacement;
 use crate::{Failure, files};
 
 pub(crate) fn read_block(path: &Path) -> Result<SealedBlock, Failure> {
@@ -39,8 +40,13 @@ pub(crate) fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<Sealed
     Ok(SealedBlock::seal(&block)?)
 }
 
-/// An existing file is replaced only if it holds a block from an earlier channel with the same name.
+/// An existing file is replaced only if it holds a block of a channel that has the same name, and has never run.
 pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
+    check_same_channel(path, channel)?;
+    refuse_replacement(path)
+}
+
+pub(crate) fn check_same_channel(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
     let existing = read_block(path).and_then(|block| config_in_block(&block));
     if path.exists() && !existing.is_ok_and(|config| config.channel_id() == channel) {
         return Err(Failure::new(format!(

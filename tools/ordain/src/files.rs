@@ -8,9 +8,11 @@ use std::path::{Path, PathBuf};
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
 use input::file::{BYTES_MAX, read_stream};
+use protos::SealedBlock;
 use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde_json::json;
 
+use crate::joining::record;
 use crate::{Failure, output};
 
 /// New files are private, because a message may contain a private key.
@@ -116,8 +118,21 @@ pub(super) fn replace(path: &Path, content: &[u8], new_mode: u32) -> Result<(), 
     if path == Path::new(STDOUT) {
         return output::bytes(content);
     }
+    check_overwrite(path, content)?;
     try_replace(path, content, new_mode)
         .map_err(|error| Failure::new(format!("cannot write {}: {error}", path.display())))
+}
+
+/// Fails if `content` would replace a backup, or the genesis block of a channel that has run.
+pub(super) fn check_overwrite(path: &Path, content: &[u8]) -> Result<(), Failure> {
+    client::backup::refuse_overwrite(path)?;
+    record::refuse_replacement(path).or_else(|refusal| {
+        let new = SealedBlock::from_bytes(content.to_vec().into());
+        let old = crate::config_block::read_block(path)?;
+        new.is_ok_and(|new| new.hash() == old.hash())
+            .then_some(())
+            .ok_or(refusal)
+    })
 }
 
 fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {

@@ -1,4 +1,4 @@
-//! Completes the reports of the nodes with facts from the channels' configs.
+//! Completes the reports of the nodes with facts from the operator's directory and the channels' configs.
 
 use std::collections::BTreeMap;
 use std::time::Duration;
@@ -11,9 +11,11 @@ use protos::ChannelId;
 use sdk::ConnectionFile;
 use tokio::time::{Instant, timeout_at};
 
+use crate::joining::record::is_expected;
 use crate::lookup::channels::{config_on_node, in_time};
 use crate::lookup::session::{Login, open};
 use crate::nodes::Nodes;
+use crate::organisation::saved_channels;
 
 /// How long the configs of all channels may delay a status.
 const CONFIGS_TIMEOUT: Duration = Duration::from_secs(8);
@@ -22,6 +24,9 @@ const CONFIGS_TIMEOUT: Duration = Duration::from_secs(8);
 /// listeners and Fabric's orderers do not report it.
 pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
     let mut status = Box::pin(nodes.status()).await;
+    if let Some(file) = &nodes.file {
+        expect_joined_channels(&mut status, &nodes.access, file);
+    }
     let deadline = Instant::now() + CONFIGS_TIMEOUT;
     for (name, access) in by_channel(&nodes.access, &status) {
         let channels = status.nodes.iter_mut().flat_map(|node| &mut node.channels);
@@ -45,6 +50,20 @@ pub(crate) async fn status(nodes: &Nodes) -> ClusterStatus {
         }
     }
     status
+}
+
+/// A node that has lost its disk does not know which channels it had.
+fn expect_joined_channels(status: &mut ClusterStatus, nodes: &[NodeAccess], file: &ConnectionFile) {
+    let others = saved_channels(file).unwrap_or_default();
+    for channel in others.iter().chain([file]).map(|file| &file.channel) {
+        for node in nodes {
+            if let Some(admin) = &node.admin
+                && is_expected(file, channel, admin.url())
+            {
+                status.expect_on_node(&node.name, channel, admin.url());
+            }
+        }
+    }
 }
 
 /// A node that is still fetching blocks has an old config.

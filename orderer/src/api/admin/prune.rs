@@ -4,13 +4,14 @@ use std::time::Duration;
 
 use axum::body::Body;
 use axum::http::{Method, Response, StatusCode};
+use protos::BlockNumber;
 
 use super::reply;
 use crate::config::Window;
 use crate::multichannel::retention::{PruneError, PruneReport, PruneRequest};
 
 #[derive(Debug, thiserror::Error)]
-#[error("invalid parameter '{0}': expected olderThanSeconds=NUMBER or lastCopy=true")]
+#[error("invalid parameter '{0}': expected olderThanSeconds=NUMBER, before=NUMBER or lastCopy=true")]
 pub(super) struct InvalidParameter(String);
 
 /// Rejects unknown parameters, so that a typo cannot trigger pruning with the configured defaults.
@@ -30,6 +31,7 @@ pub(super) fn request(method: &Method, query: Option<&str>) -> Result<PruneReque
                 let seconds = seconds.parse().map_err(|_| wrong())?;
                 request.window = Some(Window::Time(Duration::from_secs(seconds)));
             }
+            ("before", number) => request.before = Some(BlockNumber(number.parse().map_err(|_| wrong())?)),
             ("lastCopy", flag) => request.last_copy = flag.parse().map_err(|_| wrong())?,
             _ => return Err(wrong()),
         }
@@ -73,11 +75,16 @@ mod tests {
 
     #[test]
     fn only_delete_prunes_and_unknown_parameters_are_rejected() {
-        let parsed = request(&Method::DELETE, Some("olderThanSeconds=60&lastCopy=true")).unwrap();
+        let parsed = request(
+            &Method::DELETE,
+            Some("olderThanSeconds=60&lastCopy=true&before=8"),
+        )
+        .unwrap();
         let expected = PruneRequest {
             window: Some(Window::Time(Duration::from_mins(1))),
             is_dry_run: false,
             last_copy: true,
+            before: Some(BlockNumber(8)),
         };
         assert_eq!(parsed, expected);
         assert!(request(&Method::GET, None).unwrap().is_dry_run);

@@ -18,6 +18,7 @@ use super::plan::{self, Consenter, SegmentFile};
 use super::{ChannelRetention, audit_advice};
 use crate::cluster::catchup::holder::BlockRange;
 use crate::config::Window;
+use crate::config::fabric_volume::fabric_folder;
 use crate::multichannel::cluster_services::ClusterServices;
 use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::view::View;
@@ -37,6 +38,8 @@ pub struct PruneRequest {
     pub is_dry_run: bool,
     /// Also prune blocks that neither the archive nor another orderer has.
     pub last_copy: bool,
+    /// Prune only blocks with lower numbers.
+    pub before: Option<BlockNumber>,
 }
 
 /// The blocks that were pruned, or would be in a dry run.
@@ -147,7 +150,7 @@ impl Pruning {
             fabric_folder: node
                 .fabric_chains
                 .as_ref()
-                .map(|chains| chains.join(channel.id().as_str())),
+                .and_then(|chains| Some(fabric_folder(chains.parent()?, channel.id()))),
         })
     }
 
@@ -247,11 +250,18 @@ impl Pruning {
         self.view.retention()
     }
 
-    /// Returns how many of the oldest `files` may be pruned, and the member that holds back further ones.
+    /// Returns how many of the oldest `files` may be pruned, and the reason that holds back further ones.
     fn prunable(&self, files: &[SegmentFile], window: Window) -> Result<(usize, Option<String>), PruneError> {
         let due = self.due(files, window)?;
         let others = if due > 0 { self.consenters()? } else { Vec::new() };
-        Ok(plan::prunable_count(files, due, window, &others))
+        let (count, held_back) = plan::prunable_count(files, due, window, &others);
+        let unsearched = self.ledger()?.first_unsearched();
+        let searched = files.partition_point(|file| unsearched.is_none_or(|first| file.segment.end <= first));
+        if searched < count {
+            let reason = "this node must still search the later blocks for its saved envelopes".to_owned();
+            return Ok((searched, Some(reason)));
+        }
+        Ok((count, held_back))
     }
 
     fn prune(&self, window: Window, request: PruneRequest) -> Result<PruneReport, PruneError> {
@@ -264,7 +274,8 @@ impl Pruning {
             held_back,
             ..PruneReport::default()
         };
-        for file in &files[..count] {
+        let is_selected = |file: &&SegmentFile| request.before.is_none_or(|end| file.segment.end <= end);
+        for file in files[..count].iter().take_while(is_selected) {
             let has_started = report.first > from;
             if !has_started || !request.is_dry_run {
                 match self.prune_segment(file.segment, request) {

@@ -45,8 +45,8 @@ Examples:
   orderer doctor  # use the file that the node would use
   FABRIC_CFG_PATH=/etc/my-node orderer doctor
   # if the node does not start, use the config from another node
-  ordain channel fetch mychannel config -o mychannel.block
-  orderer doctor --block mychannel.block
+  ordain channel fetch mychannel config -o config.block
+  orderer doctor --block config.block
   orderer doctor --json | jq '.findings[] | select(.severity != \"ok\")'
 
 Exit status: 0 no problems; 1 invalid command line; 2 problems or warnings.

@@ -126,7 +126,7 @@ codes! {
     /// Too few consenters are reachable.
     QuorumLost => "repair enough of the consenters above to restore the quorum",
     /// One more failure stops the channel.
-    QuorumAtRisk => "one more failure will halt the channel; repair the unavailable consenters first",
+    QuorumAtRisk => "the channel orders only while all remaining consenters vote; repair the unavailable consenters first",
     /// A BFT channel has fewer than four consenters, so it tolerates no faulty one.
     TooFewConsenters => "add consenters until the channel has at least four: docs/operating/nodes.md",
     /// A client with this connection file depends on one node.

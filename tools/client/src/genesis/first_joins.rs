@@ -46,7 +46,14 @@ impl FirstJoins {
 
     /// Only warns about a failure, because the node has already joined.
     pub fn add(&self, node: &str) {
-        if self.nodes().iter().any(|known| known == node) {
+        if !self.nodes().iter().any(|known| known == node) {
+            self.append(node);
+        }
+    }
+
+    /// Like [`add`](Self::add), for an entry whose position matters.
+    pub fn append(&self, node: &str) {
+        if self.nodes().last().is_some_and(|last| last == node) {
             return;
         }
         let file = OpenOptions::new().create(true).append(true).open(&self.path);

@@ -10,6 +10,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::time::Duration;
 
 use futures::future::join_all;
+use input::advice::NEXT;
 use node_api::participation::{Relation, stalled};
 use node_api::readiness::{Certificate, ChannelReadiness, Disk, NodeState, Reason, ReasonCode};
 use sdk::participation::AdminClient;
@@ -19,7 +20,7 @@ use crate::operations::OperationsClient;
 
 pub use external::fresh_tips_needed;
 pub use maintenance::{is_in_maintenance, maintenance_warning};
-pub use query::missing_members;
+pub use query::{at_bare_quorum, missing_members};
 
 /// A node with its listeners.
 #[derive(Clone, Debug)]
@@ -150,6 +151,14 @@ impl NodeStatus {
             .any(|status| status.report.info.name == channel)
     }
 
+    fn report_missing(&mut self, channel: &str, message: String) {
+        if self.has_listed_channels() && !self.has(channel) {
+            self.reasons
+                .push(Reason::blocking(ReasonCode::ChannelMissing, message));
+            self.state = NodeState::NotReady;
+        }
+    }
+
     /// Adds a channel problem that the node cannot detect itself.
     fn add_problem(&mut self, channel: &str, reason: Reason) {
         let mut channels = self.channels.iter_mut();
@@ -176,6 +185,21 @@ impl ClusterStatus {
         if !own.is_empty() && own.into_iter().all(is_missing) {
             self.missing_channel = Some(channel.to_owned());
             self.verdict = self.verdict.max(Verdict::NotReady);
+        }
+    }
+
+    /// Reports a problem if `node`, whose admin listener is `admin`, lacks a channel that it has joined.
+    pub fn expect_on_node(&mut self, node: &str, channel: &str, admin: &str) {
+        let is_reported = self.missing_channel.as_deref() == Some(channel)
+            || consenters(&self.nodes).contains(&(channel.to_owned(), node.to_owned()));
+        if let Some(node) = self.nodes.iter_mut().find(|one| one.node == node && !is_reported) {
+            let message = format!(
+                "the node has joined channel {channel}, but no longer has it{NEXT}mount its disk, or follow \
+                 docs/operating/recover.md#a-lost-disk for that channel. If it has left on purpose, run ordain \
+                 channel remove {channel} --admin {admin}"
+            );
+            node.report_missing(channel, message);
+            self.verdict = self.verdict.max(node_verdict(node));
         }
     }
 
@@ -231,23 +255,23 @@ fn compare(mut nodes: Vec<NodeStatus>) -> ClusterStatus {
 
 /// Reports nodes that are listed as consenters by other nodes but do not have the channel.
 fn add_missing_channels(nodes: &mut [NodeStatus]) {
+    for (channel, address) in consenters(nodes) {
+        if let Some(node) = nodes.iter_mut().find(|node| node.node == address) {
+            let message = format!("the node is a consenter of {channel}, but has not joined that channel");
+            node.report_missing(&channel, message);
+        }
+    }
+}
+
+/// Returns each channel with each address that the nodes report as its consenter.
+fn consenters(nodes: &[NodeStatus]) -> BTreeSet<(String, String)> {
     let mut consenters = BTreeSet::new();
     for channel in nodes.iter().flat_map(|node| &node.channels) {
         let info = &channel.report.info;
         let addresses = info.consensus.iter().flat_map(|consensus| &consensus.addresses);
         consenters.extend(addresses.map(|address| (info.name.clone(), address.clone())));
     }
-    for (channel, address) in consenters {
-        let is_missing_channel = |node: &&mut NodeStatus| {
-            node.node == address && node.has_listed_channels() && !node.has(&channel)
-        };
-        if let Some(node) = nodes.iter_mut().find(is_missing_channel) {
-            let message = format!("the node is a consenter of {channel}, but has not joined that channel");
-            node.reasons
-                .push(Reason::blocking(ReasonCode::ChannelMissing, message));
-            node.state = NodeState::NotReady;
-        }
-    }
+    consenters
 }
 
 /// Adds a problem for each channel whose lag is not shrinking, unless the node already reports a cause.

@@ -207,6 +207,15 @@ fn consenter_fault(message: String) -> Reason {
     }
 }
 
+/// Describes a channel in which exactly a quorum responds. A BFT member also responds while it cannot vote.
+pub fn at_bare_quorum(is_bft: bool) -> &'static str {
+    if is_bft {
+        "; the channel has stopped unless all other members vote, which only their own status shows"
+    } else {
+        "; if one more node fails, the channel stops"
+    }
+}
+
 /// Returns the warning about unresponsive members, as in `/readyz`.
 pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
     if Reason::for_incompatible_members(consensus).is_some_and(|reason| reason.blocking) {
@@ -226,7 +235,7 @@ pub fn missing_members(consensus: &Consensus) -> Option<Reason> {
     };
     let is_bare_quorum = consensus.active.len() == consensus.quorum();
     let consequence = if is_bare_quorum {
-        "; if one more node fails, the channel stops"
+        at_bare_quorum(consensus.is_bft())
     } else {
         ""
     };

@@ -156,11 +156,7 @@ fn outage_warning_uses_bft_quorum_or_raft_majority() {
     };
     for (kind, is_last) in [("BFT", true), ("etcdraft", false)] {
         let message = missing_members(&five_of_seven(kind)).unwrap().message;
-        assert_eq!(
-            message.ends_with("; if one more node fails, the channel stops"),
-            is_last,
-            "{message}"
-        );
+        assert_eq!(message.contains("the channel "), is_last, "{message}");
     }
 }
 

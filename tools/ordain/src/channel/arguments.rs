@@ -133,7 +133,7 @@ impl AdminArgs {
         Ok((file, self.admin, tls))
     }
 
-    /// Like [`first`](Self::first), but returns the address and TLS settings instead of a client.
+    /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable.
     pub(super) async fn first_listener(self) -> Result<(Address, Option<ClientTls>), Failure> {
         let address = self.addresses()?.into_iter().next().ok_or_else(no_node)?;
         let (_, _, tls) = self.resolve().await?;
@@ -216,13 +216,6 @@ impl AdminArgs {
             cli::note!("{reason}; using {}", clients[chosen].url());
         }
         Ok((clients[chosen].clone(), clients[chosen + 1..].to_vec()))
-    }
-
-    /// Returns the chosen node, or the first node in the connection file, whether or not it is reachable. Used by
-    /// commands that act on a single node.
-    pub(super) async fn first(self) -> Result<AdminClient, Failure> {
-        let first = self.clients().await?.into_iter().next();
-        first.ok_or_else(|| Failure::usage("no node specified"))
     }
 }
 

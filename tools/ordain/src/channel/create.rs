@@ -15,10 +15,11 @@ use serde_json::json;
 use super::arguments::ChannelArgs;
 use crate::arguments::duration;
 use crate::config::{creation, plan_channel};
-use crate::config_block::{check_replaceable, config_in_block, is_in_maintenance, new_genesis, read_block};
+use crate::config_block::{
+    check_replaceable, check_same_channel, config_in_block, is_in_maintenance, new_genesis, read_block,
+};
 use crate::connect::{await_response, connection_file};
-use crate::joining::second_chain::GenesisJoin;
-use crate::joining::{Node, checks, join, refuse_plan, survey};
+use crate::joining::{Node, checks, join, record, refuse_plan, survey};
 use crate::{Failure, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
@@ -111,14 +112,13 @@ impl Args {
         let admins: Vec<_> = members.iter().map(|node| node.admin.clone()).collect();
         checks::check(genesis.bytes(), &admins, Some(&file)).await?;
         let path = self.output.unwrap_or_else(|| format!("{channel}.block").into());
-        check_replaceable(&path, &channel)?;
-        if let Some(old) = read_block(&path).ok().filter(|old| old.hash() != genesis.hash())
-            && let Some(earlier) = Box::pin(GenesisJoin::survey(old.bytes(), &path, &[], Some(&file))).await
-        {
+        check_same_channel(&path, &channel)?;
+        if read_block(&path).is_ok_and(|old| old.hash() != genesis.hash()) {
             if self.start_over {
-                earlier.start_over()?;
+                record::start_over(&path)?;
             } else {
-                earlier.refuse_replacement()?;
+                record::refuse_replacement(&path)
+                    .map_err(|failure| failure.and_hint("or pass --start-over"))?;
             }
         }
         write_block(&path, &genesis.decode()?)?;

@@ -9,9 +9,9 @@ use bytes::Bytes;
 use configtx::config_block::ConfigBlock;
 use node_api::participation::ChannelInfo;
 use node_api::participation::recent::TrustedBlock;
-use protos::ChannelId;
 use protos::envelope::Opened;
 use protos::wire::common::Block;
+use protos::{ChannelId, SealedBlock};
 use sdk::ConnectionFile;
 use sdk::connection::Address;
 use sdk::participation::{AdminClient, AdminError};
@@ -21,8 +21,10 @@ use tokio::time::sleep;
 use super::arguments::AdminArgs;
 use super::{Failure, InfoJson, as_osnadmin, print_info, read};
 use crate::arguments::duration;
+use crate::config_block::config_in_block;
 use crate::connect::Wait;
 use crate::joining::checks;
+use crate::joining::record::Change;
 use crate::joining::second_chain::GenesisJoin;
 use crate::lookup::genesis_path;
 
@@ -101,6 +103,8 @@ impl Args {
             Some(first) => Box::pin(first.refuse_second_chain()).await?,
             None => {}
         }
+        let config = SealedBlock::from_bytes(content.clone()).ok();
+        let config = config.and_then(|block| config_in_block(&block).ok());
         for client in clients {
             let response = if self.recent || self.at.is_some() {
                 join_recent(&client, content.clone(), self.at).await?
@@ -117,6 +121,9 @@ impl Args {
             }
             if let Some(first) = &first {
                 first.record(&client);
+            }
+            if let Some((file, config)) = known.as_ref().zip(config.as_ref()) {
+                Change::Joined.record(file, config.channel_id(), &client);
             }
         }
         had.filter(|_| joined == 0)

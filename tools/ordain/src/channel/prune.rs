@@ -8,27 +8,27 @@ use jiff::Timestamp;
 use node_api::participation::{PruneReport, Retention};
 use protos::ChannelId;
 use sdk::ConnectionFile;
-use sdk::connection::Address;
 use sdk::participation::AdminClient;
 use settings::parse_age;
 
 use super::arguments::{AdminArgs, ChannelArgs};
 use crate::arguments::duration;
-use crate::connect::Wait;
-use crate::copies::Copies;
+use crate::connect::{Wait, await_response};
+use crate::copies::{Cause, CopyArgs, Loss};
 use crate::{Failure, output, prompt};
 
 /// Delete old blocks of a channel from the disk of one node.
 ///
-/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive) or on another
-/// orderer. docs/operating/retention.md lists the blocks that stay. To prune automatically, set FileLedger.Retain.
+/// Deletes only whole block files, and only once they are in the node's archive (FileLedger.Archive), on two other
+/// orderers, or in a --backup. docs/operating/retention.md lists the blocks that stay. To prune automatically, set FileLedger.Retain.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain channel prune mychannel --older-than 30d --admin localhost:7053 \\
       --dry-run
   ordain channel prune mychannel --older-than 30d --admin localhost:7053
 
-Exit status: 0 if all eligible blocks (if any) were pruned; 1 if the node rejects the request or does not respond.")]
+Exit status: 0 if all eligible blocks (if any) were pruned; 1 if too few copies would remain, or the node rejects the request \
+or does not respond.")]
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
@@ -39,10 +39,8 @@ pub(super) struct Args {
     /// Show which blocks would be pruned, without changing anything.
     #[arg(long)]
     dry_run: bool,
-    /// Also prune blocks that are not available from the archive or another orderer. These blocks are lost permanently,
-    /// so the command asks for confirmation when run in a terminal.
-    #[arg(long)]
-    last_copy: bool,
+    #[command(flatten)]
+    copies: CopyArgs,
     /// Do not ask for confirmation. A script needs this if the pruning prevents a hand-back to Fabric.
     #[arg(short, long)]
     yes: bool,
@@ -64,46 +62,55 @@ impl Args {
         let file = self.admin.file()?;
         let (address, tls) = self.admin.first_listener().await?;
         let client = PruneClient::new(&address, tls.as_ref())?;
-        let request = PruneRequest {
+        let mut request = PruneRequest {
             older_than: self.older_than,
             dry_run: self.dry_run,
-            last_copy: self.last_copy,
+            last_copy: self.copies.last_copy,
+            before: None,
         };
         let (started_at, cut_off) = (Instant::now(), cut_off(self.older_than, Timestamp::now()));
-        let ask = async |dry_run| {
+        let ask = async |mut request: PruneRequest| {
             // Keep the cut-off fixed while waiting for the user or the node.
-            let older_than = request
+            request.older_than = request
                 .older_than
                 .map(|age| age.saturating_add(started_at.elapsed()));
-            let response = client.prune(
-                &channel,
-                PruneRequest {
-                    older_than,
-                    dry_run,
-                    ..request
-                },
+            let (what, response) = (
+                format!("a response from {address}"),
+                client.prune(&channel, request),
             );
-            Ok::<_, Failure>(
-                Wait::default()
-                    .until(format!("a response from {address}"), response)
-                    .await??,
-            )
+            Ok::<_, Failure>(Wait::default().until(what, response).await??)
         };
-        let mut report = ask(true).await?;
+        let preview = PruneRequest {
+            dry_run: true,
+            ..request
+        };
+        let mut report = ask(preview).await?;
+        let node = AdminClient::new(&address, tls.as_ref())?;
+        match Box::pin(require_copies(
+            &self.copies,
+            &report,
+            &node,
+            &channel,
+            file.as_ref(),
+        ))
+        .await
+        {
+            Err(refusal) if request.dry_run => output::warn(&[refusal.to_string()]),
+            checked => checked?,
+        }
+        if !request.last_copy && report.copy.is_none() && report.from < report.first_block && !request.dry_run
+        {
+            // The node cannot see the backup, and must not go beyond the blocks that were found in it.
+            (request.last_copy, request.before) = (true, Some(report.first_block));
+        }
         if let Some(warning) = &report.warning {
             cli::output::warn(std::slice::from_ref(warning));
         }
-        let needs_confirmation = request.last_copy || report.warning.is_some();
+        let needs_confirmation = preview.last_copy || report.warning.is_some();
         if needs_confirmation && !request.dry_run && report.from < report.first_block {
-            let planned = summary(
-                &report,
-                PruneRequest {
-                    dry_run: true,
-                    ..request
-                },
-            );
+            let planned = summary(&report, preview);
             let notice = format!("{channel} at {address}: {planned}\n  {cut_off}");
-            let question = if request.last_copy {
+            let question = if preview.last_copy {
                 "delete them even if this is their last copy"
             } else {
                 "delete them"
@@ -111,20 +118,14 @@ impl Args {
             // In a script, --last-copy accepts the loss that it names, but not the one in the node's warning.
             let yes = self.yes || (report.warning.is_none() && !io::stdin().is_terminal());
             prompt::confirm_loss(yes, &notice, question, "nothing was pruned")?;
-            report = ask(false).await?;
+            report = ask(request).await?;
         } else if !needs_confirmation && !request.dry_run {
-            report = ask(false).await?;
+            report = ask(request).await?;
         }
         while report.unfinished {
             cli::note!("pruned the blocks before {}; continuing", report.first_block);
-            report = joined(report, ask(false).await?);
+            report = joined(report, ask(request).await?);
         }
-        let node = AdminClient::new(&address, tls.as_ref())?;
-        output::warn(
-            Box::pin(single_copy_warning(&report, &node, &channel, file.as_ref()))
-                .await
-                .as_slice(),
-        );
         if json {
             // Only a single response can be unfinished.
             let mut fields = serde_json::to_value(&report)?;
@@ -140,36 +141,28 @@ impl Args {
     }
 }
 
-async fn single_copy_warning(
-    report: &PruneReport,
+/// The node itself verifies the copy in its archive, or the copies on several orderers of a BFT channel.
+async fn require_copies(
+    copies: &CopyArgs,
+    planned: &PruneReport,
     node: &AdminClient,
     channel: &ChannelId,
     file: Option<&ConnectionFile>,
-) -> Option<String> {
-    let blocks = report.from..report.first_block;
-    // Only a single orderer can be the holder. An archive keeps its own copy, and on BFT the node names several
-    // orderers.
-    let holder: Address = report
-        .copy
-        .as_ref()
-        .filter(|copy| !blocks.is_empty() && !copy.contains(' '))?
-        .parse()
-        .ok()?;
-    if let Some(file) = file
-        && Copies::find(file, channel, blocks.clone(), Some(node))
-            .await
-            .holders
-            .len()
-            > 1
-    {
-        return None;
-    }
-    Some(format!(
-        "this leaves only one copy of blocks {} to {} that is known here, on {holder}; run ordain backup, because they \
-         are lost if that node fails or is replaced",
-        blocks.start,
-        blocks.end - 1
-    ))
+) -> Result<(), Failure> {
+    let info = await_response(node, node.info(channel)).await?;
+    let cause = match &planned.copy {
+        // Only a single address has no space.
+        Some(copy) if copy.contains(' ') => return Ok(()),
+        Some(_) => Cause::Pruning(node, &info),
+        None => Cause::SolePruning(node),
+    };
+    let loss = Loss {
+        channel,
+        blocks: planned.from..planned.first_block,
+        cause,
+        file,
+    };
+    copies.require(loss).await
 }
 
 fn cut_off(older_than: Option<Duration>, now: Timestamp) -> String {
@@ -213,13 +206,18 @@ fn consequence(report: &PruneReport, request: PruneRequest) -> Option<String> {
             "the pruned blocks will then be served from {copy}: {newcomers} need that copy or a node \
              with the full chain"
         ),
+        None if request.before.is_some() => {
+            format!(
+                "only the backup has them now: {newcomers} cannot read the channel from the genesis block"
+            )
+        }
         None if request.last_copy => format!(
             "no other copy is known: without one, {newcomers} cannot read the channel from the genesis \
              block"
         ),
         None => format!(
             "the node has no archive and no other orderer serves these blocks, so pruning requires \
-             --last-copy; {newcomers} would be unable to read the channel from the genesis block"
+             --last-copy or --backup; {newcomers} would be unable to read the channel from the genesis block"
         ),
     })
 }

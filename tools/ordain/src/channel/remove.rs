@@ -1,26 +1,33 @@
 //! `ordain channel remove`
 
 use std::ops::Range;
+use std::time::Duration;
 
 use client::genesis::FirstJoins;
+use client::retention::PruneClient;
+use futures::FutureExt as _;
 use node_api::participation::{ChannelInfo, Relation, Status};
 use protos::ChannelId;
 use sdk::ConnectionFile;
-use sdk::participation::AdminClient;
+use sdk::participation::{AdminClient, AdminError};
 use serde_json::json;
 
 use super::arguments::{AdminArgs, ChannelArgs};
 use super::as_osnadmin;
-use crate::connect::await_response;
-use crate::copies::Copies;
+use crate::connect::{await_response, wait_for};
+use crate::copies::{Cause, CopyArgs, Loss};
+use crate::joining::record::{self, Change};
 use crate::lookup::genesis_path;
 use crate::{Failure, output, prompt};
+
+/// How long a node may take to order the envelopes that it has accepted.
+const ENVELOPES_TIMEOUT: Duration = Duration::from_secs(5);
 
 /// Delete a channel's blocks and consensus log from one node.
 ///
 /// The other nodes and the channel config are unaffected; use ordain config remove-consenter to change the config.
-/// The command asks for confirmation, and refuses to delete blocks that neither the node's archive nor another
-/// reachable node has. It finds the other nodes through the connection file. Removing a system channel also removes the
+/// The command asks for confirmation, and refuses to delete blocks that are not in the node's archive, on another
+/// reachable node or in a --backup. It finds the other nodes through the connection file. Removing a system channel also removes the
 /// channels that the node does not serve.
 #[derive(Debug, clap::Args)]
 #[command(
@@ -32,10 +39,11 @@ use crate::{Failure, output, prompt};
 pub(super) struct Args {
     #[command(flatten)]
     channel: ChannelArgs,
-    /// Also delete blocks that are not available from the archive or another node. Without a backup, they are lost
-    /// permanently.
+    #[command(flatten)]
+    copies: CopyArgs,
+    /// Discard the envelopes that the node has accepted, but that are in no block yet.
     #[arg(long)]
-    last_copy: bool,
+    discard_envelopes: bool,
     /// Do not ask for confirmation.
     #[arg(short, long)]
     yes: bool,
@@ -46,17 +54,32 @@ pub(super) struct Args {
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
         let (channel, file) = (self.channel.id()?, self.admin.file()?);
-        let node = self.admin.first().await?;
+        let (address, tls) = self.admin.first_listener().await?;
+        let node = AdminClient::new(&address, tls.as_ref())?;
         prompt::require_terminal(
             self.yes,
             "remove it",
             "pass --yes to remove it without confirmation",
         )?;
-        let info = await_response(&node, node.info(&channel)).await?;
-        if !self.last_copy {
-            for info in removed_with(&node, &info).await? {
-                Box::pin(require_copy(&node, &info, file.as_ref())).await?;
+        if !self.discard_envelopes {
+            require_no_envelopes(&node, &channel).await?;
+        }
+        let is_expected = |file: &ConnectionFile| record::is_expected(file, channel.as_str(), node.url());
+        let info = match await_response(&node, node.info(&channel).map(Ok)).await? {
+            // The node has lost the channel, or osnadmin has removed it.
+            Err(AdminError::Refused { status: 404, .. }) if file.as_ref().is_some_and(is_expected) => {
+                return report_removal(file.as_ref(), &channel, &node);
             }
+            response => response?,
+        };
+        for info in removed_with(&node, &info).await? {
+            let loss = Loss {
+                channel: &ChannelId::parse(&info.name)?,
+                blocks: unarchived_blocks(&info),
+                cause: Cause::Removal(&node, &info),
+                file: file.as_ref(),
+            };
+            Box::pin(self.copies.require(loss)).await?;
         }
         if !self.yes {
             let newest = info.height.checked_sub(1);
@@ -67,15 +90,59 @@ impl Args {
             );
             prompt::confirm(&question, "not removed")?;
         }
-        await_response(&node, node.remove(&channel)).await?;
-        if let Some(file) = file.filter(|_| info.is_ordering() && info.height == 1) {
+        if self.discard_envelopes {
+            let client = PruneClient::new(&address, tls.as_ref())?;
+            await_response(&node, client.remove_with_envelopes(&channel)).await?;
+        } else {
+            await_response(&node, node.remove(&channel)).await?;
+        }
+        if let Some(file) = file.as_ref().filter(|_| info.is_ordering() && info.height == 1) {
             FirstJoins::forget(&genesis_path(&file.for_channel(channel.as_str())));
         }
-        output::result(
-            format_args!("removed {channel} from this node ({})", node.url()),
-            &json!({"removed": channel.as_str()}),
-        )
+        report_removal(file.as_ref(), &channel, &node)
     }
+}
+
+/// A plain removal keeps saved envelopes, but only a rejoin would order them. That is the repair of an inactive consenter.
+async fn require_no_envelopes(node: &AdminClient, channel: &ChannelId) -> Result<(), Failure> {
+    let saved = async || {
+        let info = await_response(node, node.info(channel)).await.ok()?;
+        Some((info.saved_envelopes?.count, info.status))
+    };
+    let describe = |count| format!("{count} accepted envelopes are not ordered yet");
+    match saved().await {
+        None => return Ok(()),
+        Some((count, Status::Inactive | Status::Failed)) => {
+            output::warn(&[format!(
+                "{}; the node keeps them until it joins again",
+                describe(count)
+            )]);
+            return Ok(());
+        }
+        Some(_) => {}
+    }
+    let is_done = async || saved().await.map_or(Ok(()), |(count, _)| Err(describe(count)));
+    wait_for("the node", ENVELOPES_TIMEOUT, is_done)
+        .await
+        .map_err(|failure| {
+            failure.context(format!("cannot remove {channel}")).hint(
+            "keep the node running until it has had them ordered, and try again; or pass --discard-envelopes",
+        )
+        })
+}
+
+fn report_removal(
+    file: Option<&ConnectionFile>,
+    channel: &ChannelId,
+    node: &AdminClient,
+) -> Result<(), Failure> {
+    if let Some(file) = file.filter(|file| record::is_expected(file, channel.as_str(), node.url())) {
+        Change::Removed.record(file, channel, node);
+    }
+    output::result(
+        format_args!("removed {channel} from this node ({})", node.url()),
+        &json!({"removed": channel.as_str()}),
+    )
 }
 
 /// Returns the channels that the node deletes together with `channel`, including that one.
@@ -93,28 +160,6 @@ async fn removed_with(node: &AdminClient, channel: &ChannelInfo) -> Result<Vec<C
     removed.retain(|other| other.consensus_relation == Relation::ConfigTracker);
     removed.push(channel.clone());
     Ok(removed)
-}
-
-async fn require_copy(
-    node: &AdminClient,
-    info: &ChannelInfo,
-    file: Option<&ConnectionFile>,
-) -> Result<(), Failure> {
-    let (channel, blocks) = (ChannelId::parse(&info.name)?, unarchived_blocks(info));
-    let first = blocks.start;
-    let cause = match file {
-        _ if blocks.is_empty() => return Ok(()),
-        Some(file) if Copies::exist_elsewhere(file, &channel, blocks, (node, info)).await? => return Ok(()),
-        Some(_) => "no other reachable node serves them",
-        None => "the other nodes are unknown without a connection file (-c)",
-    };
-    Err(Failure::new(format!(
-        "cannot remove {channel}: this node may have the last copy of its blocks from block {first}, because {cause}"
-    ))
-    .hint(
-        "start a node that has them, or save them with ordain backup or orderer ledger export; to delete them anyway, \
-         pass --last-copy",
-    ))
 }
 
 /// Returns the blocks that a removal takes from the node, without the genesis block, which the members keep in a file.

@@ -297,6 +297,7 @@ impl Printer {
     fn save(&self, block: &SealedBlock) -> Result<(), Failure> {
         let Some(path) = &self.save else { return Ok(()) };
         let path = path.to_string_lossy().replace("{}", &block.number().to_string());
+        crate::files::check_overwrite(path.as_ref(), block.bytes())?;
         std::fs::write(&path, block.bytes())
             .map_err(|error| Failure::new(format!("cannot write {path}: {error}")))
     }

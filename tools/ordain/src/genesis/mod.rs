@@ -13,10 +13,11 @@ use configtx::bundle::BundleError;
 use configtx::genesis::{GenesisError, Profile, genesis_block};
 use configtx::{Bundle, StructureError, known_good};
 use identity::msp_id;
+use prost::Message as _;
 use protos::ChannelId;
 
 use crate::config_block::refuse_faults;
-use crate::{Failure, output, shares};
+use crate::{Failure, files, output, shares};
 use flags::FlagArgs;
 use from_file::FileArgs;
 
@@ -68,7 +69,8 @@ pub(super) struct Args {
     /// dashes.
     #[arg(long, value_name = "NAME", alias = "channelID", required_unless_present_any = ["print_org", "inspect"])]
     channel: Option<String>,
-    /// Output file [default: CHANNEL.block]. Missing directories are created, and an existing file is overwritten.
+    /// Output file [default: CHANNEL.block]. Missing directories are created, and an existing file is overwritten,
+    /// unless it is a backup, or a genesis block that nodes have joined.
     #[arg(long, value_name = "FILE", alias = "outputBlock")]
     output: Option<PathBuf>,
     /// Print a block file as JSON instead of creating a block.
@@ -144,6 +146,7 @@ fn make(read: &ReadProfile, about: &str, channel: &str, path: &Path) -> Result<(
         let failure = Failure::new(format!("{about}{}", review.errors.join("; ")));
         return Err(failure.hint("correct the channel's description, and try again; no block was written"));
     }
+    files::check_overwrite(path, &block.encode_to_vec())?;
     write_block(path, &block)?;
     output::result(
         path.display(),

@@ -1,6 +1,7 @@
 //! Joins the operator's nodes to a channel.
 
 pub(crate) mod checks;
+pub(crate) mod record;
 pub(crate) mod second_chain;
 
 use std::path::{Path, PathBuf};
@@ -16,6 +17,7 @@ use crate::connect::await_response;
 use crate::lookup::channels::SystemChannel;
 use crate::lookup::session::Session;
 use crate::{Failure, admin_tls, output};
+use record::Change;
 use second_chain::GenesisJoin;
 
 /// A node listed in the connection file.
@@ -141,6 +143,7 @@ pub(crate) async fn join(
                 .and_hint("run the command again to continue")
         })?;
         first.record(&node.admin);
+        Change::Joined.record(file, first.channel(), &node.admin);
     }
     Ok(())
 }
@@ -161,9 +164,9 @@ pub(crate) async fn follow(admin: &AdminClient, session: &Session) -> Result<(),
                      genesis block"
                 )));
             }
-            await_response(admin, admin.join(block.bytes().clone()))
-                .await
-                .map(drop)
+            await_response(admin, admin.join(block.bytes().clone())).await?;
+            Change::Joined.record(&session.file, session.signer.channel(), admin);
+            Ok(())
         }
         joined => Ok(joined.map(drop)?),
     }

@@ -10,8 +10,8 @@ use client::genesis::FirstJoins;
 use configtx::validator::consenters::{address, entries, quorum};
 use configtx::{Bundle, known_good};
 use futures::future::join_all;
-use protos::SealedBlock;
 use protos::wire::common::Consenter;
+use protos::{ChannelId, SealedBlock};
 use sdk::ConnectionFile;
 use sdk::connection::Target;
 use sdk::deliver::Position;
@@ -19,17 +19,14 @@ use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};
+use super::record::{self, SAVED_CONFIG};
 use crate::Failure;
 use crate::config_block::{config_in_block, read_block, refuse_faults};
 use crate::connect::{is_same_address, sdk_client, tls_for};
 use crate::consenters::is_same_node;
 use crate::lookup::history::fetch;
-use crate::organisation::slots;
 use crate::quorum::reports::Report;
 use crate::survey::Survey;
-
-/// The extension that clients add to the genesis block's name for their newest config.
-const SAVED_CONFIG: &str = "latest";
 
 /// A join of some nodes with a genesis block.
 pub(crate) struct GenesisJoin {
@@ -116,18 +113,6 @@ impl GenesisJoin {
         )))
     }
 
-    /// Fails if the channel is known to have run, because a new channel would take its name and its genesis block's file.
-    pub(crate) fn refuse_replacement(&self) -> Result<(), Failure> {
-        if self.later_config().is_none() && self.records.iter().all(|record| record.nodes().is_empty()) {
-            return Ok(());
-        }
-        Err(Failure::new(format!(
-            "a channel named {} has run before, so this one would be a second chain",
-            self.genesis.channel_id()
-        ))
-        .hint("choose another name, or restore that channel. To abandon it and replace its genesis block, pass --start-over"))
-    }
-
     /// Fails if the join would start a channel whose config could halt its peers. A running channel must stay joinable.
     pub(crate) async fn refuse_faults(&self) -> Result<(), Failure> {
         let (faults, quorum) = (known_good::faults(&self.genesis), quorum(&self.genesis));
@@ -149,11 +134,11 @@ impl GenesisJoin {
 
     /// Deletes the config that clients have saved from the abandoned chain.
     pub(crate) fn start_over(&self) -> Result<(), Failure> {
-        let mut saved = self
-            .copies
-            .iter()
-            .map(|copy| copy.with_added_extension(SAVED_CONFIG));
-        saved.try_for_each(|file| slots::remove(&file))
+        self.copies.iter().try_for_each(|copy| record::start_over(copy))
+    }
+
+    pub(crate) fn channel(&self) -> &ChannelId {
+        self.genesis.channel_id()
     }
 
     /// Records that `node` has the channel.

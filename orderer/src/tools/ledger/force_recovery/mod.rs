@@ -238,6 +238,7 @@ impl Recovery<'_> {
 }
 
 fn write(path: &Path, content: &[u8]) -> Result<(), Failure> {
+    client::backup::refuse_overwrite(path)?;
     AtomicFile::create_output(path, ".part", 0o644)
         .and_then(|file| file.write(content))
         .map_err(|error| Failure::file(path, &error))

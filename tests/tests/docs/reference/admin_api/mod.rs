@@ -44,6 +44,7 @@ fn parameter(name: &str, location: &str) -> Value {
         "block" => ("string", "A block number, `oldest`, `newest` or `config`."),
         "at" => ("string", "A trusted block, as `NUMBER@HASH`."),
         "olderThanSeconds" => ("integer", "Overrides `FileLedger.Retain`."),
+        "before" => ("integer", "Only blocks with lower numbers are deleted."),
         "lastCopy" => (
             "boolean",
             "If `true`, blocks that have no other copy are deleted too.",

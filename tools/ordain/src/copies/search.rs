@@ -3,19 +3,27 @@
 use std::ops::Range;
 use std::time::Duration;
 
+use configtx::Bundle;
+use configtx::validator::consenters::{address, entries};
 use futures::future::join_all;
 use node_api::participation::{ChannelInfo, Relation, Retention, Status};
 use protos::hash::Hash;
-use protos::{BlockNumber, ChannelId};
+use protos::{BlockNumber, ChannelId, SealedBlock};
 use sdk::ConnectionFile;
 use sdk::blocks::BlockSource;
+use sdk::connection::Target;
 use sdk::deliver::{DeliverError, DeliverService, DeliverStream, Position, Resume, Seek};
 use sdk::participation::{AdminClient, AdminError, BlockChoice};
 use tokio::time::timeout;
 
+use super::leaving;
 use crate::Failure;
-use crate::connect::{await_response, includes, is_own_node, is_same_address, lenient_client, lists};
+use crate::connect::silence::is_silent;
+use crate::connect::{
+    await_response, includes, is_own_node, is_same_address, lenient_client, lists, tls_for,
+};
 use crate::lookup::channels::responsive_listeners;
+use crate::membership::Transition;
 use crate::quorum::reports::own_address;
 
 /// A node that does not respond within this time counts as having no copy.
@@ -50,42 +58,27 @@ pub(crate) fn serves_from(info: &ChannelInfo) -> u64 {
 }
 
 impl Copies {
-    /// Asks the operator's nodes and the channel's other endpoints, apart from `excluded`.
-    pub(crate) async fn find(
-        file: &ConnectionFile,
-        channel: &ChannelId,
-        blocks: Range<u64>,
-        excluded: Option<&AdminClient>,
-    ) -> Self {
-        Self::default().search(file, channel, blocks, excluded).await
-    }
-
+    /// Asks the operator's nodes and the channel's other endpoints, apart from `excluded`, which has sent `info`.
     async fn search(
         mut self,
         file: &ConnectionFile,
         channel: &ChannelId,
-        blocks: Range<u64>,
-        excluded: Option<&AdminClient>,
+        blocks: &Range<u64>,
+        (excluded, info): (&AdminClient, &ChannelInfo),
     ) -> Self {
-        let info = async |admin: &AdminClient| timeout(TIMEOUT, admin.info(channel)).await.ok()?.ok();
-        let admins = responsive_listeners(file).await;
         // Identify nodes by their consenter address, because the excluded node may have another address in the file.
-        let reports = join_all(excluded.map(&info)).await;
-        let mut seen: Vec<_> = reports.iter().flatten().filter_map(consenter_address).collect();
-        let reports = join_all(admins.iter().map(|(_, admin)| info(admin))).await;
-        for ((node, admin), report) in admins.iter().zip(reports) {
-            let alias = report.as_ref().and_then(consenter_address);
-            let is_excluded = excluded.is_some_and(|one| is_same_address(one.url(), admin.url()))
+        let mut seen = Vec::from_iter(consenter_address(info));
+        for (node, admin, report) in own_reports(file, channel).await {
+            let alias = consenter_address(&report);
+            let is_excluded = is_same_address(excluded.url(), admin.url())
                 || alias.as_ref().is_some_and(|alias| seen.contains(alias));
-            if let Some(report) = report.filter(|_| !is_excluded)
-                && self.is_same_chain(admin, channel, &blocks).await
-            {
-                self.add_report(node, &report, &blocks);
+            if !is_excluded && self.is_same_chain(&admin, channel, blocks).await {
+                self.add_report(&node, &report, blocks);
             }
             seen.extend(alias);
         }
         if self.holders.len() < 2 {
-            Box::pin(self.ask_endpoints(file, channel, &blocks, &seen)).await;
+            Box::pin(self.ask_endpoints(file, channel, blocks, &seen)).await;
         }
         self
     }
@@ -99,27 +92,48 @@ impl Copies {
         matches!(found, Ok(Ok(hash)) if hash.is_none_or(|hash| hash == expected))
     }
 
-    /// Whether a node other than `node`, which has reported `info`, serves the blocks.
-    pub(crate) async fn exist_elsewhere(
+    /// Counts the nodes that serve the blocks, apart from `node`, which has reported `info`.
+    pub(super) async fn count_elsewhere(
         file: &ConnectionFile,
         channel: &ChannelId,
-        blocks: Range<u64>,
+        blocks: &Range<u64>,
         (node, info): (&AdminClient, &ChannelInfo),
-    ) -> Result<bool, Failure> {
+    ) -> Result<usize, Failure> {
         let copies = Self {
-            last_hash: await_response(node, last_hash(node, channel, &blocks)).await?,
+            last_hash: await_response(node, last_hash(node, channel, blocks)).await?,
             ..Self::default()
         };
         let is_listed =
             lists(file, node.url()) || consenter_address(info).is_some_and(|address| lists(file, &address));
         // A consenter that the file does not identify can be one of the endpoints that respond.
         let itself = usize::from(!is_listed && info.consensus_relation == Relation::Consenter);
-        Ok(copies
-            .search(file, channel, blocks, Some(node))
-            .await
-            .holders
-            .len()
-            > itself)
+        let copies = copies.search(file, channel, blocks, (node, info)).await;
+        Ok(copies.holders.len().saturating_sub(itself))
+    }
+
+    /// Whether a consenter that stays serves the blocks from `first` on, or none is known to have pruned them. A
+    /// follower does not count, because it may be a node that has been retired.
+    pub(super) async fn remain_after(file: &ConnectionFile, transition: Transition<'_>, first: u64) -> bool {
+        let (channel, blocks) = (transition.before.channel_id(), first..first.saturating_add(1));
+        let (mut copies, leaving) = (Self::default(), leaving(transition));
+        let staying: Vec<_> = entries(transition.after).iter().map(address).collect();
+        for (node, _, report) in own_reports(file, channel).await {
+            let node = consenter_address(&report).unwrap_or(node);
+            if includes(&staying, &node) {
+                copies.add_report(&node, &report, &blocks);
+            }
+        }
+        if copies.holders.is_empty() {
+            let consenters = targets(file, transition.before, &staying);
+            copies.ask(file, channel, &consenters, &blocks).await;
+        }
+        if !copies.holders.is_empty() {
+            return true;
+        }
+        // An endpoint that differs from all consenter addresses may belong to a node that leaves.
+        let asked = [&staying[..], &leaving].concat();
+        copies.ask_endpoints(file, channel, &blocks, &asked).await;
+        copies.holders.len() > leaving.len() || copies.pruned.is_empty()
     }
 
     /// Adds the channel's endpoints, apart from the operator's nodes and `seen`.
@@ -130,16 +144,25 @@ impl Copies {
         blocks: &Range<u64>,
         seen: &[String],
     ) {
-        let Ok(client) = lenient_client(&file.for_channel(channel.as_str())) else {
-            return;
-        };
-        let mut targets = client.targets().await;
+        let mut targets = endpoints(file, channel).await;
         let known = [seen, &self.holders, &self.pruned].concat();
         targets.retain(|target| {
             let address = target.address.to_string();
             !is_own_node(file, &address) && !includes(&known, &address)
         });
-        let source = BlockSource::new(&targets, client.signer().clone(), DeliverService::Orderer);
+        self.ask(file, channel, &targets, blocks).await;
+    }
+
+    async fn ask(
+        &mut self,
+        file: &ConnectionFile,
+        channel: &ChannelId,
+        targets: &[Target],
+        blocks: &Range<u64>,
+    ) {
+        let Some(source) = source(file, channel, targets) else {
+            return;
+        };
         let requests = source
             .nodes_from(0)
             .map(|node| timeout(TIMEOUT, find_copy(&source, node, blocks, self.last_hash)));
@@ -172,6 +195,81 @@ impl Copies {
             Blocks::Unknown => {}
         }
     }
+}
+
+/// Returns the first block that one of the consenters at `nodes` may have. A node that does not respond may have all.
+pub(super) async fn first_served(file: &ConnectionFile, config: &Bundle, nodes: &[String]) -> u64 {
+    let ask = async |node| {
+        let targets = targets(file, config, std::slice::from_ref(node));
+        let source = source(file, config.channel_id(), &targets)?;
+        let reader = timeout(TIMEOUT, source.reader(0)).await.ok()?.ok()?;
+        transaction_index::first_served(&reader, 1).await.ok()
+    };
+    let firsts = join_all(nodes.iter().map(ask)).await.into_iter();
+    firsts.min().flatten().unwrap_or(1).max(1)
+}
+
+/// Fetches a block from one of the channel's endpoints, or from a consenter of `config`.
+pub(super) async fn fetch(
+    file: &ConnectionFile,
+    channel: &ChannelId,
+    config: Option<&Bundle>,
+    number: BlockNumber,
+) -> Option<SealedBlock> {
+    let mut nodes = endpoints(file, channel).await;
+    if let Some(config) = config {
+        nodes.extend(targets(
+            file,
+            config,
+            &Vec::from_iter(entries(config).iter().map(address)),
+        ));
+    }
+    let source = source(file, channel, &nodes)?;
+    for node in source.nodes_from(0) {
+        if let Ok(Some(block)) = timeout(TIMEOUT, block_at(&source, node, number)).await {
+            return Some(block);
+        }
+    }
+    None
+}
+
+async fn own_reports(file: &ConnectionFile, channel: &ChannelId) -> Vec<(String, AdminClient, ChannelInfo)> {
+    let ask = async |(node, admin): (String, AdminClient)| {
+        let report = timeout(TIMEOUT, admin.info(channel)).await.ok()?.ok()?;
+        Some((node, admin, report))
+    };
+    let reports = join_all(responsive_listeners(file).await.into_iter().map(ask)).await;
+    reports.into_iter().flatten().collect()
+}
+
+async fn endpoints(file: &ConnectionFile, channel: &ChannelId) -> Vec<Target> {
+    match lenient_client(&file.for_channel(channel.as_str())) {
+        Ok(client) => client.targets().await,
+        Err(_) => Vec::new(),
+    }
+}
+
+fn targets(file: &ConnectionFile, config: &Bundle, nodes: &[String]) -> Vec<Target> {
+    let target = |node: &String| {
+        Some(Target {
+            address: node.parse().ok().filter(|_| !is_silent(node))?,
+            tls: tls_for(file, config).ok()?,
+        })
+    };
+    nodes.iter().filter_map(target).collect()
+}
+
+fn source(file: &ConnectionFile, channel: &ChannelId, targets: &[Target]) -> Option<BlockSource> {
+    let signer = file.for_channel(channel.as_str()).signer().ok()?;
+    (!targets.is_empty()).then(|| BlockSource::new(targets, signer, DeliverService::Orderer))
+}
+
+async fn block_at(source: &BlockSource, node: usize, number: BlockNumber) -> Option<SealedBlock> {
+    let seek = Seek {
+        best_effort: true,
+        ..Seek::one(Position::Number(number))
+    };
+    source.reader(node).await.ok()?.one(seek, TIMEOUT).await.ok()
 }
 
 fn consenter_address(info: &ChannelInfo) -> Option<String> {
@@ -224,12 +322,8 @@ async fn first_headers(
         return None;
     }
     if let Some(expected) = last_hash {
-        let seek = Seek {
-            best_effort: true,
-            ..Seek::one(Position::Number(BlockNumber(blocks.end.checked_sub(1)?)))
-        };
-        let last = source.reader(node).await.ok()?.one(seek, TIMEOUT).await;
-        last.ok().filter(|last| *last.hash() == expected)?;
+        let last = block_at(source, node, BlockNumber(blocks.end.checked_sub(1)?)).await;
+        last.filter(|last| *last.hash() == expected)?;
     }
     let last = height
         .min(blocks.start.saturating_add(HEADERS_MAX))

@@ -1,0 +1,91 @@
+//! What the files beside a genesis block record about its channel: whether it has run, and which nodes should have it.
+
+use std::path::Path;
+
+use client::genesis::FirstJoins;
+use protos::ChannelId;
+use sdk::ConnectionFile;
+use sdk::participation::AdminClient;
+
+use crate::config_block::read_block;
+use crate::connect::{is_same_address, lists, own_nodes};
+use crate::lookup::genesis_path;
+use crate::organisation::slots;
+use crate::{Failure, files};
+
+/// The extension that clients add to the genesis block's name for their newest config.
+pub(super) const SAVED_CONFIG: &str = "latest";
+
+/// A change of a node's channels. The record has it as a sign before the admin listener's address.
+#[derive(Clone, Copy)]
+pub(crate) enum Change {
+    /// The node has joined the channel, with any block.
+    Joined,
+    /// The operator has removed the channel from the node.
+    Removed,
+}
+
+impl Change {
+    /// Does nothing unless `file` lists the node, and has the channel's genesis block.
+    pub(crate) fn record(self, file: &ConnectionFile, channel: &ChannelId, node: &AdminClient) {
+        let sign = match self {
+            Self::Joined => '+',
+            Self::Removed => '-',
+        };
+        if let Some(record) = of_channel(file, channel.as_str()).filter(|_| lists(file, node.url())) {
+            record.append(&format!("{sign}{}", node.url()));
+        }
+    }
+}
+
+/// Whether the node with this admin listener has joined `channel`, and has not been removed from it since.
+pub(crate) fn is_expected(file: &ConnectionFile, channel: &str, admin: &str) -> bool {
+    let is_admin = |address: &str| is_same_address(address, admin);
+    let own = own_nodes(file).find(|node| node.admin.as_deref().is_some_and(is_admin));
+    let is_consenter = |name: &str| match name {
+        FirstJoins::SOLO_NODE => own_nodes(file).count() == 1,
+        _ => is_admin(name) || own.is_some_and(|own| is_same_address(name, &own.address)),
+    };
+    let entries = of_channel(file, channel).map_or_default(|record| record.nodes());
+    let newest = entries
+        .iter()
+        .rev()
+        .find_map(|entry| match entry.split_at_checked(1) {
+            Some(("+", node)) => is_admin(node).then_some(true),
+            Some(("-", node)) => is_admin(node).then_some(false),
+            _ => is_consenter(entry).then_some(true),
+        });
+    own.is_some() && newest.unwrap_or(false)
+}
+
+/// Fails if `path` has the genesis block of a channel that has run. The guard against a second chain needs that block.
+pub(crate) fn refuse_replacement(path: &Path) -> Result<(), Failure> {
+    // Reading a pipe would block.
+    let Some(block) = path.is_file().then(|| read_block(path).ok()).flatten() else {
+        return Ok(());
+    };
+    let has_joins = FirstJoins::beside(path, &block).is_some_and(|record| !record.nodes().is_empty());
+    // The saved config names its genesis block (docs/spec/clients.md).
+    let saved = files::read(&path.with_added_extension(SAVED_CONFIG)).unwrap_or_default();
+    if !has_joins && !String::from_utf8_lossy(&saved).contains(&hex::encode(block.hash())) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "cannot replace {}: its channel has run before, and this genesis block guards it against a second chain",
+        path.display()
+    ))
+    .hint(
+        "keep using that block, and see docs/operating/recover.md#a-lost-disk if a node has lost the channel. To \
+         abandon the channel, delete the file",
+    ))
+}
+
+/// Deletes the config that clients have saved from the abandoned chain of the genesis block at `path`.
+pub(crate) fn start_over(path: &Path) -> Result<(), Failure> {
+    slots::remove(&path.with_added_extension(SAVED_CONFIG))
+}
+
+fn of_channel(file: &ConnectionFile, channel: &str) -> Option<FirstJoins> {
+    let path = Some(genesis_path(&file.for_channel(channel))).filter(|path| path.is_file())?;
+    FirstJoins::beside(&path, &read_block(&path).ok()?)
+}
