@@ -157,3 +157,30 @@ tests:
               summary: a is a published endpoint of channel trade but does not vote
               runbook: troubleshoot.md#publishedwithoutvote
       - { eval_time: 12m, alertname: PublishedWithoutVote }
+
+  - name: envelopes are lost by a running node, during a start, and during a join
+    interval: 1m
+    input_series:
+      - { series: 'ordain_submissions_dropped_count{channel="trade", instance="a"}', values: "0x19 5x20" }
+      - { series: 'ordain_submissions_dropped_count{channel="trade", instance="b"}', values: "5x40" }
+      - { series: 'process_start_time_seconds{instance="b"}', values: "0x19 1200x20" }
+      - { series: 'ordain_submissions_dropped_count{channel="trade", instance="c"}', values: "_x20 5x20" }
+      - { series: 'ordain_submissions_dropped_count{channel="trade", instance="d"}', values: "_x20 0x20" }
+    alert_rule_test:
+      - { eval_time: 15m, alertname: EnvelopesLost }
+      - eval_time: 22m
+        alertname: EnvelopesLost
+        exp_alerts:
+          - exp_labels: { severity: critical, channel: trade, instance: a }
+            exp_annotations:
+              summary: a has lost acknowledged envelopes of channel trade
+              runbook: runbooks.md#envelopeslost
+          - exp_labels: { severity: critical, channel: trade, instance: b }
+            exp_annotations:
+              summary: b has lost acknowledged envelopes of channel trade
+              runbook: runbooks.md#envelopeslost
+          - exp_labels: { severity: critical, channel: trade, instance: c }
+            exp_annotations:
+              summary: c has lost acknowledged envelopes of channel trade
+              runbook: runbooks.md#envelopeslost
+      - { eval_time: 35m, alertname: EnvelopesLost }

@@ -1,7 +1,7 @@
 //! The interface that consensus types implement to create chains and validate consensus settings in configs.
 
 use std::sync::Arc;
-use std::time::SystemTime;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use configtx::Bundle;
@@ -11,6 +11,7 @@ use protos::{BlockNumber, ChannelId, ConsenterId};
 
 use crate::chain::Chain;
 use crate::support::ConsenterSupport;
+use crate::wal::RetiredLogOrigin;
 
 pub use configtx::intake::metadata::MetadataError;
 
@@ -33,6 +34,12 @@ pub trait Consenter: Send + Sync {
     /// members may need it to complete its removal. Performs blocking I/O.
     fn runs_after_removal(&self, _support: &dyn ConsenterSupport) -> bool {
         false
+    }
+
+    /// Returns how long the consenters may take to order an envelope that this node has sent them, if they could not
+    /// match it with a second copy. A former consenter waits that long before it submits its saved envelopes.
+    fn hand_over_delay(&self, _support: &dyn ConsenterSupport) -> Duration {
+        Duration::ZERO
     }
 
     /// Notifies the consenter that blocks from other orderers will be appended to the ledger of `channel` without a
@@ -76,9 +83,9 @@ pub trait Consenter: Send + Sync {
     /// the channel's chain has stopped. Performs blocking I/O.
     fn retain_blocks(&self, _channel: &ChannelId, _read_block: &dyn Fn(BlockNumber) -> Option<Block>) {}
 
-    /// Durably deletes the channel's state outside the ledger, so that a channel with the same name starts fresh. State
-    /// retained for a [retired](Self::retire_channel) channel is kept. Call only while the channel has no running
-    /// chain. Succeeds if there is no state. Performs blocking I/O.
+    /// Durably deletes the channel's state outside the ledger, so that a channel with the same name starts fresh. Saved
+    /// envelopes and the state of a [retired](Self::retire_channel) channel are kept. Call only while the channel has no
+    /// running chain. Succeeds if there is no state. Performs blocking I/O.
     ///
     /// # Errors
     /// Returns an error message on failure. Safe to retry.
@@ -95,6 +102,16 @@ pub struct RemovedChain {
     pub first: Option<Hash>,
     /// The consensus metadata of the current config.
     pub metadata: Bytes,
+}
+
+impl From<RemovedChain> for RetiredLogOrigin {
+    fn from(chain: RemovedChain) -> Self {
+        Self {
+            genesis: chain.genesis,
+            first: chain.first,
+            members: chain.metadata,
+        }
+    }
 }
 
 /// Why a consenter does not run a channel.

@@ -1,7 +1,7 @@
 //! [`Requirements`]: the rules that a node applies to a channel because of its consensus type.
 
 use configtx::Bundle;
-use protos::wire::common::Block;
+use protos::wire::common::{Block, HeaderType};
 
 /// Declared by [`Membership::requirements`](crate::Membership::requirements). The default, all false, suits a crash
 /// fault tolerant type whose blocks each node signs alone.
@@ -38,6 +38,11 @@ impl Requirements {
     pub fn for_type(kind: &str) -> Self {
         crate::table::requirements(kind)
     }
+}
+
+/// The rule of [`Requirements::endorser_transactions_only`].
+pub fn is_endorser_transaction(header_type: i32) -> bool {
+    header_type == HeaderType::EndorserTransaction as i32
 }
 
 /// Total size in bytes of the newest blocks that are checked for duplicates. The newest block is always included, even

@@ -13,6 +13,7 @@ use crate::member::{Member, Membership};
 use crate::raft::{RaftConsenter, RaftValidator};
 use crate::requirements::Requirements;
 use crate::solo::{SOLO, SoloConsenter};
+use crate::wal::TrackedLog;
 
 /// The components of a consensus type.
 #[derive(Clone)]
@@ -71,11 +72,14 @@ pub struct NameTaken {
 
 /// The consensus types of a node, by their names in configs. No other code depends on these names.
 #[derive(Clone, Default)]
-pub struct ConsenterTable(BTreeMap<&'static str, ConsenterType>);
+pub struct ConsenterTable {
+    types: BTreeMap<&'static str, ConsenterType>,
+    log: Option<Arc<TrackedLog>>,
+}
 
 impl fmt::Debug for ConsenterTable {
     fn fmt(&self, f: &mut fmt::Formatter<'_>) -> fmt::Result {
-        f.debug_set().entries(self.0.keys()).finish()
+        f.debug_set().entries(self.types.keys()).finish()
     }
 }
 
@@ -83,7 +87,7 @@ impl ConsenterTable {
     /// Adds a type, replacing any existing type with that name.
     #[must_use]
     pub fn with(mut self, name: &'static str, known: ConsenterType) -> Self {
-        self.0.insert(name, known);
+        self.types.insert(name, known);
         self
     }
 
@@ -116,9 +120,14 @@ impl ConsenterTable {
         membership.members(config, metadata)
     }
 
+    /// Returns the log in which the built-in types save envelopes.
+    pub fn log(&self) -> Option<&Arc<TrackedLog>> {
+        self.log.as_ref()
+    }
+
     /// All consenters that the node runs.
     pub fn consenters(&self) -> impl Iterator<Item = &Arc<dyn Consenter>> {
-        self.0.values().filter_map(|known| known.consenter.as_ref())
+        self.types.values().filter_map(|known| known.consenter.as_ref())
     }
 
     fn find<'a, T>(
@@ -126,7 +135,7 @@ impl ConsenterTable {
         kind: &str,
         part: impl FnOnce(&'a ConsenterType) -> Option<T>,
     ) -> Result<T, NotAvailable> {
-        self.0.get(kind).and_then(part).ok_or_else(|| NotAvailable {
+        self.types.get(kind).and_then(part).ok_or_else(|| NotAvailable {
             kind: kind.to_owned(),
         })
     }
@@ -136,6 +145,7 @@ impl ConsenterTable {
 /// If it is `None`, only solo can run, and acknowledges each envelope with its block.
 pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
     let wal = raft.as_ref().map(|raft| raft.node.wal.clone());
+    let log = wal.as_ref().map(|wal| Arc::clone(&wal.tracked));
     let solo = ConsenterType::new(SoloConsenter { wal: wal.clone() });
     let bft = ConsenterType {
         membership: Arc::new(BftValidator),
@@ -149,7 +159,7 @@ pub fn consenters(raft: Option<RaftConsenter>) -> ConsenterTable {
     };
     let mut types = registered().clone();
     types.extend([(SOLO, solo), (ETCDRAFT, raft), (BFT, bft)]);
-    ConsenterTable(types)
+    ConsenterTable { types, log }
 }
 
 pub(crate) fn requirements(kind: &str) -> Requirements {

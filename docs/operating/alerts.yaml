@@ -211,10 +211,14 @@ groups:
           runbook: troubleshoot.md#orderersrefuseeachother
 
       - alert: EnvelopesLost
-        expr: increase(ordain_submissions_dropped_count[10m]) > 0
+        # A loss during a start or a join precedes the first sample, so it is no increase.
+        expr: >-
+          increase(ordain_submissions_dropped_count[10m]) > 0
+          or (ordain_submissions_dropped_count > 0 and on (instance) time() - process_start_time_seconds < 600)
+          or (ordain_submissions_dropped_count > 0 unless ordain_submissions_dropped_count offset 10m)
         labels: { severity: critical }
         annotations:
-          summary: "A config change made accepted envelopes of channel {{ $labels.channel }} invalid"
+          summary: "{{ $labels.instance }} has lost acknowledged envelopes of channel {{ $labels.channel }}"
           runbook: runbooks.md#envelopeslost
 
       - alert: RefusedForThisNode

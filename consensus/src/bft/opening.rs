@@ -25,8 +25,9 @@ use super::proposal::{BadProposal, Decision};
 use super::request::{Request, RequestId};
 use crate::consenter::HandleChainError;
 use crate::member::{Member, MemberIdentity};
+use crate::meter::{ChainMeter, NoMeter};
 use crate::requirements::HistoryWindow;
-use crate::saving::{Saver, restore};
+use crate::saving::{Exit, Exits, Saver, restore};
 use crate::support::{BlockReadError, ConsenterSupport, Keys};
 use crate::wal::{LogError, LogState, LogWrite, SavedEnvelopes, Wal};
 
@@ -49,6 +50,10 @@ pub trait StoredChannel: Keys {
 
     fn history_limits(&self) -> HistoryLimits {
         HistoryLimits::default()
+    }
+
+    fn chain_meter(&self) -> Arc<dyn ChainMeter> {
+        Arc::new(NoMeter)
     }
 }
 
@@ -75,6 +80,10 @@ impl StoredChannel for dyn ConsenterSupport + '_ {
 
     fn first_local_block(&self) -> BlockNumber {
         self.first_unpruned()
+    }
+
+    fn chain_meter(&self) -> Arc<dyn ChainMeter> {
+        self.meter()
     }
 }
 
@@ -289,11 +298,15 @@ fn waiting(support: &(impl StoredChannel + ?Sized), saved: &SavedEnvelopes) -> V
         |number| read(support, number),
         RequestId::from_entry,
     );
-    let requests = restored
-        .envelopes
-        .into_iter()
-        .map(|one| Request::new(one.into_submission()));
-    requests.flatten().collect()
+    let (mut requests, mut exits) = (Vec::new(), Exits::default());
+    for one in restored.envelopes {
+        match Request::new(one.into_submission()) {
+            Ok(request) => requests.push(request),
+            Err(error) => exits.leave(1, &Exit::Rejected(error.to_string())),
+        }
+    }
+    exits.report(channel, &*support.chain_meter());
+    requests
 }
 
 /// Why a BFT chain cannot use the ledger, the current config or the log.

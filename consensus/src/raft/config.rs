@@ -13,7 +13,7 @@ use crate::chain::Chain;
 use crate::consenter::{Consenter, ConsenterMetadata, HandleChainError, RemovedChain};
 use crate::fabric::with_stored_block;
 use crate::support::ConsenterSupport;
-use crate::wal::{LogError, LogWrite, RetiredLogOrigin, SharedWal};
+use crate::wal::{LogError, LogWrite, SharedWal};
 
 /// Node-wide Raft settings.
 #[derive(Clone, Debug)]
@@ -88,6 +88,19 @@ impl Consenter for RaftConsenter {
         opening::removed_voter(support, &*self.node.wal.log).is_some()
     }
 
+    fn hand_over_delay(&self, support: &dyn ConsenterSupport) -> Duration {
+        let election_timeout = opening::active_config(support).map_or_default(|config| {
+            let timing = Timing {
+                options: config.options,
+                tick_override: self.node.tick_override,
+                leader_wait_override: None,
+            };
+            timing.election_timeout()
+        });
+        let batch_timeout = support.batch_config().timeout;
+        batch_timeout.saturating_add(election_timeout * 2)
+    }
+
     fn before_following(&self, channel: &ChannelId) -> Result<(), String> {
         opening::note_pulls(channel, None, &*self.node.wal.log).map_err(|error| error.to_string())
     }
@@ -101,17 +114,7 @@ impl Consenter for RaftConsenter {
     }
 
     fn retire_channel(&self, channel: &ChannelId, chain: RemovedChain) -> Result<(), String> {
-        let RemovedChain {
-            genesis,
-            first,
-            metadata,
-        } = chain;
-        let retired = RetiredLogOrigin {
-            genesis,
-            first,
-            members: metadata,
-        };
-        let retired = self.node.wal.log.retire(channel, retired);
+        let retired = self.node.wal.log.retire(channel, chain.into());
         retired.map_err(|error| error.to_string())
     }
 

@@ -25,6 +25,8 @@ use super::members::block_metadata;
 use super::node::window::block_number;
 use super::opening::tip_of;
 use crate::ConsenterMetadata;
+use crate::meter::NoMeter;
+use crate::saving::{Exit, Exits};
 use crate::stopped::{LedgerEnd, LogCheck, RepairError, StoppedLog, open_log};
 use crate::wal::{
     Checkpoint, EntryKind, HardState, Identity, LogState, LogWrite, Loss, MembersAt, StoppedWal, Wal,
@@ -94,10 +96,16 @@ impl StoppedLog for StoppedRaft {
         let own = end.own.ok_or(RepairError::NotMember)?;
         let metadata = block_metadata(end.metadata, end.members.len()).map_err(unusable_ledger)?;
         let tip = tip_at(end.newest.clone(), metadata).map_err(unusable_ledger)?;
-        let Some(write) = allow_vote(&log.load(end.channel)?, own.id, &tip) else {
+        let found = log.load(end.channel)?;
+        let Some(write) = allow_vote(&found, own.id, &tip) else {
             return Ok(false);
         };
+        let mut exits = Exits::default();
+        if write.save.is_some() {
+            exits.leave(found.saved.envelopes.len(), &Exit::copied_log());
+        }
         log.write(&[(end.channel.clone(), write)])?;
+        exits.report(end.channel, &NoMeter);
         Ok(true)
     }
 

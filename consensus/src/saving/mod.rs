@@ -18,11 +18,13 @@ use crate::ticket::TicketId;
 use crate::wal::{Save, SavedEnvelope, SavedEnvelopes, ranges};
 
 mod exit;
+mod hand_over;
 mod restore;
 #[cfg(test)]
 mod tests;
 
 pub use exit::{Exit, Exits};
+pub use hand_over::{Copies, next_copies};
 pub use restore::{content, restore};
 
 /// A chain refuses envelopes while a save has been open for this long, so that clients move to another node. The

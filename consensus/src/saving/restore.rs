@@ -62,6 +62,7 @@ pub fn restore<K: Ord, E: Display>(
             .into_iter()
             .map(|index| restored(&saved.envelopes[index]))
             .collect(),
+        origin: saved.origin.clone(),
     }
 }
 

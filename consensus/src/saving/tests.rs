@@ -29,6 +29,7 @@ impl Core {
         SavedEnvelopes {
             searched: BlockNumber(if self.pending.is_empty() { 0 } else { self.tip }),
             envelopes: self.unordered().map(|one| one.cloned()).collect(),
+            origin: None,
         }
     }
 }

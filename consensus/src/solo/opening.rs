@@ -5,7 +5,7 @@ use std::fmt::Display;
 use protos::block::header_hash;
 use protos::{BlockNumber, ChannelId};
 
-use crate::saving::{Saver, content, restore};
+use crate::saving::{Exit, Exits, Saver, content, restore};
 use crate::support::{BlockReadError, ConsenterSupport, find_block};
 use crate::wal::{SavedEnvelope, SharedWal};
 
@@ -34,9 +34,10 @@ pub(super) fn open_log(wal: &SharedWal, support: &dyn ConsenterSupport) -> Optio
     let is_own = |one: &SavedEnvelope| one.incarnation == ledger_id && one.config_seq <= support.config_seq();
     let unordered = restore(channel, &saved, support.height(), read, content).envelopes;
     let (restored, foreign): (Vec<_>, Vec<_>) = unordered.into_iter().partition(is_own);
-    if !foreign.is_empty() {
-        tracing::error!(%channel, "Abandoned {} saved envelopes, because they were accepted under a config that this ledger lacks", foreign.len());
-    }
+    let mut exits = Exits::default();
+    let reason = "they were accepted under a config that this ledger lacks".to_owned();
+    exits.leave(foreign.len(), &Exit::Untraceable(reason));
+    exits.report(channel, &*support.meter());
     Some(OpenedLog {
         wal: wal.clone(),
         saver: Saver::new(&saved),

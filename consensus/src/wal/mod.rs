@@ -7,6 +7,7 @@
 //! | `state` | [`LogState`], [`LogWrite`]: the content of a channel's log |
 //! | `saved` | [`SavedEnvelopes`], [`Save`]: acknowledged envelopes that are not in a block yet |
 //! | [`storage`] | [`EngineLog`]: the implementation on disk |
+//! | `tracked` | [`TrackedLog`]: the number of saved envelopes, without I/O |
 //! | `writer` | the thread that writes for all channels, batching many writes per sync |
 //! | `retire` | the part of a log that remains when its channel is removed from this node |
 
@@ -22,6 +23,7 @@ mod retire;
 mod saved;
 mod state;
 pub mod storage;
+mod tracked;
 pub(crate) mod writer;
 
 pub use retire::retire;
@@ -34,6 +36,7 @@ pub use state::{
     RetiredLogOrigin,
 };
 pub use storage::{BrokenLog, EngineLog};
+pub use tracked::{SavedSummary, TrackedLog};
 use writer::LogWriter;
 
 /// The logs of all channels of a node. Every call performs blocking I/O.
@@ -47,6 +50,11 @@ pub trait Wal: Send + Sync {
         Ok(self.load(channel)?.saved)
     }
 
+    /// Returns true once after the saves of `channel` were found to be unreadable, and were dropped.
+    fn take_corruption(&self, _channel: &ChannelId) -> bool {
+        false
+    }
+
     /// The channels that have member state, except [retired](Self::retire) ones. Empty while the log cannot be opened.
     fn channels(&self) -> Vec<ChannelId> {
         Vec::new()
@@ -55,11 +63,11 @@ pub trait Wal: Send + Sync {
     /// Writes in order, and syncs. After a crash during the call, a prefix of `writes` is stored.
     fn write(&self, writes: &[(ChannelId, LogWrite)]) -> Result<(), LogError>;
 
-    /// Durably reduces the log to the state that other members rely on, when the channel is removed from this node
-    /// only. Keeps nothing if the node has never participated.
+    /// Durably reduces the log to the saved envelopes and the state that other members rely on, when the channel is
+    /// removed from this node only. Changes nothing if the node has never participated.
     fn retire(&self, channel: &ChannelId, retired: RetiredLogOrigin) -> Result<(), LogError>;
 
-    /// Durably deletes the log. For a [retired](Self::retire) log, deletes only the directories that tools inspect.
+    /// Durably deletes the log, except for saved envelopes. For a [retired](Self::retire) log, deletes only the directories that tools inspect.
     fn remove(&self, channel: &ChannelId) -> Result<(), LogError>;
 }
 
@@ -67,6 +75,8 @@ pub trait Wal: Send + Sync {
 #[derive(Clone)]
 pub struct SharedWal {
     pub(crate) log: Arc<dyn Wal>,
+    /// The same log.
+    pub(crate) tracked: Arc<TrackedLog>,
     pub(crate) writer: LogWriter,
     pub(crate) serving: watch::Receiver<bool>,
     /// The chains that share this log align their ticks to this time.
@@ -76,9 +86,11 @@ pub struct SharedWal {
 impl SharedWal {
     /// Starts the writer thread. `log` is an [`EngineLog`], or a [`BrokenLog`] if the log cannot be opened.
     pub fn new(log: Arc<dyn Wal>) -> Self {
+        let tracked = Arc::new(TrackedLog::new(log));
         Self {
-            writer: LogWriter::start(Arc::clone(&log)),
-            log,
+            writer: LogWriter::start(Arc::clone(&tracked) as _),
+            log: Arc::clone(&tracked) as _,
+            tracked,
             serving: watch::channel(true).1,
             tick_origin: Instant::now(),
         }

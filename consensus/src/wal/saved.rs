@@ -4,6 +4,7 @@ use std::ops::Range;
 
 use protos::{BlockNumber, ConfigSeq, Envelope};
 
+use super::RetiredLogOrigin;
 use crate::chain::{Submission, SubmissionKind};
 
 /// The saved envelopes of a channel.
@@ -13,6 +14,8 @@ pub struct SavedEnvelopes {
     pub searched: BlockNumber,
     /// In ascending order of their ids.
     pub envelopes: Vec<SavedEnvelope>,
+    /// The chain that accepted the envelopes, if its channel was removed from this node since. No other chain may get them.
+    pub origin: Option<RetiredLogOrigin>,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -72,7 +75,7 @@ impl Save {
         added + size_of_val(&self.pending[..])
     }
 
-    fn keeps(&self, id: u64) -> bool {
+    pub(super) fn keeps(&self, id: u64) -> bool {
         let index = self.pending.partition_point(|range| range.end <= id);
         self.pending.get(index).is_some_and(|range| range.contains(&id))
     }

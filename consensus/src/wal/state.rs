@@ -75,8 +75,11 @@ impl LogState {
         if let Some(retired) = write.retires.as_deref() {
             self.retired = Some(retired.clone());
         }
-        if let Some(save) = write.effective_save() {
+        if let Some(save) = &write.save {
             self.saved.apply(save);
+            if save.extends == 0 {
+                self.saved.origin = write.saved_origin.as_deref().cloned();
+            }
         }
         if let Some(participants) = write.participants.as_deref() {
             self.participants = participants.clone();
@@ -334,8 +337,10 @@ pub struct LogWrite {
     pub entries: Vec<LogEntry>,
     /// Entries below this index may be deleted. Never above the checkpoint's index + 1.
     pub compact_below: Option<u64>,
-    /// `retires` clears the saved envelopes, and `resets` keeps them. Boxed like `retires`.
+    /// No other field changes the saved envelopes. Boxed like `retires`.
     pub save: Option<Box<Save>>,
+    /// Replaces [`SavedEnvelopes::origin`], even by `None`, if `save` replaces all envelopes.
+    pub saved_origin: Option<Box<RetiredLogOrigin>>,
     /// Boxed like `retires`.
     pub participants: Option<Box<Participants>>,
 }
@@ -348,20 +353,23 @@ impl LogWrite {
             hard_state: Some(state.hard_state),
             members: Some(state.members.clone()),
             retires: state.retired.clone().map(Box::new),
-            save: Some(Box::new(Save::replacing(state.saved.clone()))),
             participants: Some(Box::new(state.participants.clone())),
+            ..Self::replacing_saved(state.saved.clone())
+        }
+    }
+
+    /// Returns the write that replaces all saved envelopes by `saved`.
+    pub fn replacing_saved(mut saved: SavedEnvelopes) -> Self {
+        let origin = saved.origin.take().filter(|_| !saved.envelopes.is_empty());
+        Self {
+            saved_origin: origin.map(Box::new),
+            save: Some(Box::new(Save::replacing(saved))),
             ..Self::default()
         }
     }
 
     /// Returns the change of the saved envelopes, if any.
     pub fn effective_save(&self) -> Option<&Save> {
-        static CLEAR: Save = Save {
-            extends: 0,
-            searched: BlockNumber::GENESIS,
-            pending: Vec::new(),
-            added: Vec::new(),
-        };
-        self.save.as_deref().or(self.retires.is_some().then_some(&CLEAR))
+        self.save.as_deref()
     }
 }

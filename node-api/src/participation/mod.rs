@@ -8,5 +8,8 @@ mod report;
 pub use lag::stalled;
 pub use report::{
     ArchiveAcceptance, BlockRange, ChannelEntry, ChannelInfo, ChannelList, Consensus, IncompatibleMember,
-    PruneReport, Relation, Retention, Status,
+    PruneReport, Relation, Retention, SavedEnvelopes, Status,
 };
+
+/// The query with which the removal of a channel also deletes its [`SavedEnvelopes`].
+pub const DISCARD_ENVELOPES: &str = "discardEnvelopes=true";

@@ -60,6 +60,9 @@ pub struct ChannelInfo {
     /// IDs of the members that are connected to this node at its address in the current config, if the node is a member.
     #[serde(skip_serializing_if = "Option::is_none")]
     pub reached_by: Option<Vec<u64>>,
+    /// The envelopes that the node has saved and not yet seen in a block; omitted if there are none.
+    #[serde(skip_serializing_if = "Option::is_none")]
+    pub saved_envelopes: Option<SavedEnvelopes>,
     /// Fields that this version does not know, which commands print unchanged.
     #[serde(flatten)]
     pub unknown: BTreeMap<String, serde_json::Value>,
@@ -187,6 +190,16 @@ impl Consensus {
         let members = self.members.iter().copied();
         members.filter(|id| !self.active.contains(id)).collect()
     }
+}
+
+/// The saved envelopes of a channel. Their clients may have received `SUCCESS`.
+#[derive(Clone, Copy, Debug, Default, PartialEq, Eq, Serialize, Deserialize)]
+#[serde(rename_all = "camelCase")]
+pub struct SavedEnvelopes {
+    /// Number of envelopes. It can include some that have just been ordered.
+    pub count: u64,
+    /// How many of them a BFT channel could not order, because their type is not `ENDORSER_TRANSACTION`.
+    pub unfit_for_bft: u64,
 }
 
 /// The storage locations of a channel's blocks on a node.

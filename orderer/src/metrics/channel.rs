@@ -50,6 +50,8 @@ pub struct ChannelMetrics {
     is_open: RwLock<bool>,
     /// Metrics of accepted envelopes, by type.
     accepted: [OnceLock<ResponseSeries>; TYPES],
+    /// Exists from the start, so that the first loss is an increase.
+    lost: Counter,
     deliver: OnceLock<DeliverSeries>,
     raft: OnceLock<RaftSeries>,
     bft: OnceLock<BftSeries>,
@@ -135,6 +137,7 @@ pub struct BftSeries {
 impl ChannelMetrics {
     pub(super) fn new(id: ChannelId, families: Arc<Families>) -> Self {
         Self {
+            lost: families.ordain.envelopes.dropped.with(&[id.as_str()]),
             id,
             families,
             is_open: RwLock::new(true),
@@ -273,6 +276,10 @@ impl ChainMeter for ChannelMetrics {
         let raft = self.raft();
         raft.normal_proposals.add(normal);
         raft.config_proposals.add(config);
+    }
+
+    fn lost(&self, count: u64) {
+        self.lost.add(count);
     }
 
     fn block_filled(&self, within: Duration) {

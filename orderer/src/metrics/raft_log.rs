@@ -42,6 +42,10 @@ impl Wal for TimedLog {
         self.log.saved(channel)
     }
 
+    fn take_corruption(&self, channel: &ChannelId) -> bool {
+        self.log.take_corruption(channel)
+    }
+
     fn channels(&self) -> Vec<ChannelId> {
         self.log.channels()
     }

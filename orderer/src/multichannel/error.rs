@@ -105,6 +105,8 @@ pub(super) enum CleanupError {
     /// An error message from a [`Consenter`](consensus::Consenter), whose methods return errors as strings.
     #[error("{0}")]
     Consenter(String),
+    #[error("cannot update the saved envelopes: {0}")]
+    Saved(#[from] consensus::wal::LogError),
     #[error("cannot delete the join file: {0}")]
     JoinFile(#[from] io::Error),
     #[error(transparent)]

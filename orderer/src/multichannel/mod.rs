@@ -18,6 +18,7 @@
 //! | [`disk_space`], [`descriptors`] | pause intake during a shortage |
 //! | [`damaged_blocks`], [`repair`] | tracks unreadable blocks and replaces them from other orderers |
 //! | [`retention`] | archives and prunes old blocks, and reads them back |
+//! | [`saved`] | the saved envelopes of a follower or a removed channel |
 //! | [`node_context`] | [`NodeContext`]: state shared by all channels |
 //! | [`proposals`] | validates other consenters' proposals |
 //! | [`membership`] | whether a config lists this node as a consenter |
@@ -51,6 +52,7 @@ pub mod proposals;
 pub mod refused;
 pub mod repair;
 pub mod retention;
+pub mod saved;
 pub mod view;
 pub mod writer_pool;
 

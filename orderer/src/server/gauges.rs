@@ -145,13 +145,11 @@ fn sample_channel(
         .member(&families.ordain.channels.published_without_vote, &[])
         .set_flag(channel.is_published_without_vote());
     sample_retention(counted, families, channel, info);
+    channel.count_losses();
     let cluster = match &*channel.role() {
         ChannelRole::Chain { chain, .. } => {
-            let status = chain.status();
-            let dropped = counted.member(&families.ordain.envelopes.dropped, &[]);
-            dropped.raise_to(status.dropped);
             sample_load(counted, families, chain.load());
-            let cluster = status.cluster;
+            let cluster = chain.status().cluster;
             cluster.map(|cluster| (cluster, chain.members(), chain.bft()))
         }
         ChannelRole::Follower { follower, .. } => {

@@ -90,6 +90,7 @@ fn describe_channel(channel: &ChainSupport) -> String {
         ChannelRole::Chain {
             chain,
             consensus_type,
+            ..
         } => {
             let status = chain.status();
             let cluster = status.cluster.as_ref().map(describe_cluster);

@@ -11,6 +11,7 @@
 //! | `quorum` | quorum loss: reports to clients, operators and the log, and automatic recovery |
 //! | `membership` | adding and removing nodes, certificate rotation, a node that misses its own removal |
 //! | `followers` | responses and reports of nodes that only follow at a published endpoint |
+//! | `leaving` | the saved envelopes of removed consenters and removed channels |
 //! | `wiped` | nodes that lost their data or their log |
 //! | `copied` | nodes on copies of their data folders |
 //! | `cutting` | blocks that do not wait for the batch timeout |
@@ -75,6 +76,7 @@ mod faults;
 mod followers;
 mod hung_disk;
 mod idempotent;
+mod leaving;
 mod links;
 mod listeners;
 mod log_texts;
@@ -132,6 +134,8 @@ fn main() -> ExitCode {
         proofs::proofs_of_other_orderers_contain_the_whole_block,
         idempotent::mixed_raft_group_gives_receipts_under_either_leader,
         idempotent::mixed_bft_group_gives_receipts_under_either_leader,
+        leaving::raft_node_hands_over_to_fabric,
+        leaving::bft_member_hands_over_to_fabric,
         copied::wiped_member_elects_another_program_after_allow_vote,
         bft_fabric::stopped_fabric_channel_resumes_on_ordain_nodes,
         bft_handover::one_fabric_member_survives_handovers_under_load,
@@ -200,6 +204,17 @@ fn main() -> ExitCode {
         followers::former_consenter_stays_unavailable_after_restart_and_replacement,
         followers::doctor_advises_activating_a_key_that_the_config_lists,
         followers::published_follower_that_never_voted_keeps_fabrics_response,
+        leaving::raft_follower_removed_under_load_loses_nothing,
+        leaving::raft_leader_removed_under_load_loses_nothing,
+        leaving::bft_follower_removed_under_load_loses_nothing,
+        leaving::bft_leader_removed_under_load_loses_nothing,
+        leaving::raft_node_removed_while_down_hands_over_after_maintenance,
+        leaving::bft_member_removed_while_down_hands_over_after_maintenance,
+        leaving::follower_searches_its_blocks_before_it_prunes_them,
+        leaving::raft_node_orders_its_saves_after_a_rejoin,
+        leaving::bft_member_orders_its_saves_after_a_rejoin,
+        leaving::recreated_channel_gets_no_saves_of_its_predecessor,
+        leaving::discarded_saves_do_not_return_with_the_channel,
         wiped::wiped_node_does_not_vote_until_repaired,
         wiped::node_without_log_does_not_vote_until_repaired,
         wiped::wiped_member_catches_up_with_readded_leader,

@@ -107,7 +107,7 @@ impl<'a> Batch<'a> {
     fn append(&mut self, channel: &ChannelId, write: &LogWrite) -> Result<(), BatchError> {
         let mut found = self.channel(channel)?;
         let (before, bounds) = (found, found.bounds);
-        if let Some(save) = write.effective_save() {
+        if let Some(save) = &write.save {
             self.save(&mut found, save)?;
         }
         if write.resets {

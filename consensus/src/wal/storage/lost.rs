@@ -32,28 +32,38 @@ impl EngineLog {
         saved: SavedEnvelopes,
         why: &str,
     ) -> Result<LogState, LogError> {
+        let left = self.replace(channel, |records| LogState {
+            saved,
+            ..records.without_entries(why)
+        })?;
+        tracing::error!(%channel, "cannot read the channel's raft log, so it is being marked as lost: {why}");
+        Ok(left)
+    }
+
+    /// Atomically replaces the log of `channel` by the records that `keep` derives from the readable ones.
+    pub(super) fn replace(
+        &self,
+        channel: &ChannelId,
+        keep: impl FnOnce(LogState) -> LogState,
+    ) -> Result<LogState, LogError> {
         let mut state = self.state();
-        let Some(corrupt) = state.channels.remove(channel) else {
+        let Some(old) = state.channels.remove(channel) else {
             return Ok(LogState::default());
         };
-        let left = LogState {
-            saved,
-            ..read_records(&self.engine, corrupt).without_entries(why)
-        };
+        let left = keep(read_records(&self.engine, old));
         // Use a new channel number so that no old data can reappear.
         let mut batch = Batch::new(&state.channels, state.next, LogBatch::default());
         let added = batch.add(channel, &LogWrite::from_records(&left));
         let (mut items, changes) = batch.finish();
-        for group in corrupt.groups() {
+        for group in old.groups() {
             items.add_command(group, Command::Clean);
         }
         let added = added.map_err(|error| LogError::failed(&self.folder, error));
         if let Err(error) = added.and_then(|()| state.commit(&self.engine, &self.folder, &mut items)) {
-            state.channels.insert(channel.clone(), corrupt);
+            state.channels.insert(channel.clone(), old);
             return Err(error);
         }
         state.apply(changes);
-        tracing::error!(%channel, "cannot read the channel's raft log, so it is being marked as lost: {why}");
         Ok(left)
     }
 
@@ -68,6 +78,7 @@ impl EngineLog {
             ..LogWrite::default()
         };
         let channels = channels_with_log(&self.wal_dir).map_err(|error| io_error(&self.wal_dir, error))?;
+        self.state().corrupt_saves.extend(channels.iter().cloned());
         let writes: Vec<_> = channels
             .into_iter()
             .map(|channel| (channel, lost.clone()))

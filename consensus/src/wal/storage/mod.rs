@@ -126,6 +126,8 @@ pub struct EngineLog {
 #[derive(Default)]
 struct State {
     channels: BTreeMap<ChannelId, Channel>,
+    /// The channels for which [`Wal::take_corruption`] returns true.
+    corrupt_saves: BTreeSet<ChannelId>,
     /// The next unused channel number.
     next: u64,
     /// An empty batch whose allocation is reused.
@@ -305,9 +307,14 @@ impl Wal for EngineLog {
                 ..LogWrite::default()
             };
             self.write(&[(channel.clone(), clear)])?;
+            self.state().corrupt_saves.insert(channel.clone());
             tracing::error!(%channel, "cannot read the saved envelopes, so acknowledged envelopes may be lost: {error}");
             Ok(SavedEnvelopes::default())
         })
+    }
+
+    fn take_corruption(&self, channel: &ChannelId) -> bool {
+        self.state().corrupt_saves.remove(channel)
     }
 
     fn channels(&self) -> Vec<ChannelId> {
@@ -345,20 +352,22 @@ impl Wal for EngineLog {
     }
 
     fn remove(&self, channel: &ChannelId) -> Result<(), LogError> {
-        let is_retired = |known: &Channel| read_records(&self.engine, *known).retired.is_some();
-        let mut state = self.state();
-        if let Some(known) = state
-            .channels
-            .get(channel)
-            .copied()
-            .filter(|known| !is_retired(known))
-        {
-            let mut batch =
-                batch::removal(channel, known).map_err(|error| engine_error(&self.folder, error))?;
-            state.commit(&self.engine, &self.folder, &mut batch)?;
-            state.channels.remove(channel);
+        let known = self.state().channels.get(channel).copied();
+        if let Some(known) = known.filter(|known| read_records(&self.engine, *known).retired.is_none()) {
+            let saved = self.saved(channel)?;
+            if saved.envelopes.is_empty() {
+                let mut batch =
+                    batch::removal(channel, known).map_err(|error| engine_error(&self.folder, error))?;
+                let mut state = self.state();
+                state.commit(&self.engine, &self.folder, &mut batch)?;
+                state.channels.remove(channel);
+            } else {
+                self.replace(channel, |_| LogState {
+                    saved,
+                    ..LogState::default()
+                })?;
+            }
         }
-        drop(state);
         let wal = self.wal_dir.join(channel.as_str());
         let removed = remove_folder(&wal).and_then(|()| self.snaps.remove(channel));
         removed.map_err(|error| io_error(&wal, error))

@@ -9,7 +9,7 @@ use futures::future::BoxFuture;
 use input::advice::NEXT;
 use ledger::ReadError;
 use node_api::participation::recent::TrustedBlock;
-use node_api::participation::{Relation, Status};
+use node_api::participation::{Relation, SavedEnvelopes, Status};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height, SealedBlock};
 
@@ -21,6 +21,7 @@ use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::manager::JoinedChannel;
 use crate::multichannel::membership::ConfiguredRole;
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, Pruning};
+use crate::multichannel::saved::OnRemoval;
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
 /// Implements the admin API on top of the Manager.
@@ -60,6 +61,14 @@ impl Registrar for Participation {
         self.0.get(channel.as_str()).map(|channel| info(&channel))
     }
 
+    fn saved_envelopes(&self, channel: &ChannelId) -> Option<SavedEnvelopes> {
+        let saved = self.0.node().saved_summary(channel);
+        (saved.count > 0).then_some(SavedEnvelopes {
+            count: saved.count,
+            unfit_for_bft: saved.unfit_for_bft,
+        })
+    }
+
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>> {
         async move { self.0.join(block).await.map(|done| joined(&done)) }.boxed()
     }
@@ -77,8 +86,12 @@ impl Registrar for Participation {
         async move { self.0.update(envelope).await.map(|channel| info(&channel)) }.boxed()
     }
 
-    fn remove<'a>(&'a self, channel: &'a ChannelId) -> BoxFuture<'a, Result<(), RemoveError>> {
-        self.0.remove(channel.clone()).boxed()
+    fn remove<'a>(
+        &'a self,
+        channel: &'a ChannelId,
+        saved: OnRemoval,
+    ) -> BoxFuture<'a, Result<(), RemoveError>> {
+        self.0.remove(channel.clone(), saved).boxed()
     }
 
     fn prune(
@@ -166,6 +179,7 @@ fn consensus(channel: &ChainSupport, role: &ChannelRole) -> Option<ConsensusInfo
     let ChannelRole::Chain {
         chain,
         consensus_type,
+        ..
     } = role
     else {
         return None;

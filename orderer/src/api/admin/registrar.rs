@@ -4,13 +4,14 @@ use bytes::Bytes;
 use consensus::ClusterStatus;
 use futures::future::BoxFuture;
 use node_api::participation::recent::TrustedBlock;
-use node_api::participation::{Relation, Status};
+use node_api::participation::{Relation, SavedEnvelopes, Status};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, ConsenterId, Height, SealedBlock};
 
 use crate::cause::Cause;
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
 use crate::multichannel::retention::{Acceptance, PruneError, PruneReport, PruneRequest, RetentionInfo};
+use crate::multichannel::saved::OnRemoval;
 
 /// The channels of this node.
 pub trait Registrar: Send + Sync + 'static {
@@ -24,6 +25,11 @@ pub trait Registrar: Send + Sync + 'static {
 
     /// Returns the state of the named channel.
     fn channel(&self, channel: &ChannelId) -> Option<ChannelInfo>;
+
+    /// Returns `None` if the channel has no saved envelopes.
+    fn saved_envelopes(&self, _channel: &ChannelId) -> Option<SavedEnvelopes> {
+        None
+    }
 
     /// Joins the channel that `block` belongs to. Completes once the join is durable.
     fn join(&self, block: Block) -> BoxFuture<'_, Result<ChannelInfo, JoinError>>;
@@ -40,7 +46,11 @@ pub trait Registrar: Send + Sync + 'static {
     fn update(&self, envelope: Bytes) -> BoxFuture<'_, Result<ChannelInfo, UpdateError>>;
 
     /// Removes a channel and its blocks from this node.
-    fn remove<'a>(&'a self, channel: &'a ChannelId) -> BoxFuture<'a, Result<(), RemoveError>>;
+    fn remove<'a>(
+        &'a self,
+        channel: &'a ChannelId,
+        saved: OnRemoval,
+    ) -> BoxFuture<'a, Result<(), RemoveError>>;
 
     /// Deletes old blocks of a channel from disk. Returns `None` if the channel does not exist.
     fn prune(

@@ -44,8 +44,10 @@ pub(super) fn list(channels: &[ChannelId], system: Option<&ChannelId>) -> Respon
     uncached(json(StatusCode::OK, &body))
 }
 
-pub(super) fn info(channel: &ChannelInfo) -> Response<Body> {
-    uncached(json(StatusCode::OK, &info_json(channel)))
+pub(super) fn info(channel: &ChannelInfo, saved: Option<participation::SavedEnvelopes>) -> Response<Body> {
+    let mut body = info_json(channel);
+    body.saved_envelopes = saved;
+    uncached(json(StatusCode::OK, &body))
 }
 
 /// Builds a 201 response that describes the joined or updated channel.
@@ -149,6 +151,7 @@ pub(crate) fn info_json(channel: &ChannelInfo) -> participation::ChannelInfo {
         consensus: channel.consensus.as_ref().map(consensus_json),
         reason: channel.reason.clone(),
         retention: channel.retention.as_ref().map(retention_json),
+        saved_envelopes: None,
         reached_by: channel
             .consensus
             .as_ref()

@@ -12,6 +12,7 @@ use axum::routing::any;
 use futures::future::BoxFuture;
 use http_server::http1::{no_such_path, with_request_id};
 use logging::Excerpt;
+use node_api::participation::DISCARD_ENVELOPES;
 use node_api::participation::recent::{JOIN_RECENT_PATH, TrustedBlock};
 use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId};
@@ -21,6 +22,7 @@ use super::registrar::{BlockChoice, ChannelInfo, Registrar};
 use super::reply::{self, CHANNELS_PATH};
 use super::{archive, prune};
 use crate::multichannel::error::{JoinError, RemoveError, UpdateError};
+use crate::multichannel::saved::OnRemoval;
 
 /// The form key that holds the join block.
 const JOIN_KEY: &str = "config-block";
@@ -48,9 +50,9 @@ pub fn router<R: Registrar>(registrar: Arc<R>, body_bytes_max: usize) -> Router 
         forms: Arc::new(FormReader::new(body_bytes_max)),
     };
     let channels = async |State(api), request| all_channels::<R>(api, request).await;
-    let channel = async |State(api), Path(name), method, headers| {
+    let channel = async |State(api), Path(name), method, uri, headers| {
         let name: String = name;
-        one_channel::<R>(&api, &name, &method, &headers).await
+        one_channel::<R>(&api, &name, &method, &uri, &headers).await
     };
     let block = async |State(api), Path(names), method, headers| {
         let (name, id): (String, String) = names;
@@ -222,6 +224,7 @@ async fn one_channel<R: Registrar>(
     api: &Api<R>,
     name: &str,
     method: &Method,
+    uri: &Uri,
     headers: &HeaderMap,
 ) -> Response<Body> {
     if ![Method::GET, Method::DELETE].contains(method) {
@@ -232,16 +235,21 @@ async fn one_channel<R: Registrar>(
         Err(refusal) => return refusal,
     };
     if method == Method::DELETE {
-        return remove(api, &channel).await;
+        return remove(api, &channel, uri).await;
     }
     match api.registrar.channel(&channel) {
-        Some(info) => reply::info(&info),
+        Some(info) => reply::info(&info, api.registrar.saved_envelopes(&channel)),
         None => reply::error(StatusCode::NOT_FOUND, "channel does not exist"),
     }
 }
 
-async fn remove<R: Registrar>(api: &Api<R>, channel: &ChannelId) -> Response<Body> {
-    match api.registrar.remove(channel).await {
+async fn remove<R: Registrar>(api: &Api<R>, channel: &ChannelId, uri: &Uri) -> Response<Body> {
+    // Other queries are ignored, as in Fabric.
+    let saved = match uri.query() {
+        Some(DISCARD_ENVELOPES) => OnRemoval::Discard,
+        _ => OnRemoval::Keep,
+    };
+    match api.registrar.remove(channel, saved).await {
         Ok(()) => {
             tracing::info!(target: LOGGER, "Successfully removed channel: {channel}");
             reply::no_content()

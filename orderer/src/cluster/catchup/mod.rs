@@ -23,6 +23,7 @@
 //! | `migration` | proof for blocks from before a migration to BFT |
 //! | [`holder`] | finds other copies of blocks before pruning |
 //! | [`appender`] | [`Appender`]: the interface to the channel's ledger |
+//! | `submit` | hands saved envelopes to the same orderers |
 //! | `report` | log lines about sources |
 //!
 //! See `docs/spec/behaviour.md` §6.4. Blocks are fetched from several sources in parallel, and no source is abandoned
@@ -41,6 +42,7 @@ pub mod plan;
 mod pool;
 pub mod puller;
 pub(crate) mod report;
+pub(crate) mod submit;
 mod superseded;
 #[cfg(test)]
 pub(crate) mod testing;

@@ -190,7 +190,8 @@ impl EnvelopeFamilies {
             ),
             dropped: registry.counters(
                 "ordain.submissions_dropped_count",
-                "Number of accepted envelopes that were dropped because a config change invalidated them.",
+                "Number of acknowledged envelopes that this node has given up without finding them in a block. The log \
+                 has the reason.",
                 CHANNEL,
             ),
             refused: registry.counters(

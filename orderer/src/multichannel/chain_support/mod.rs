@@ -15,8 +15,11 @@ mod next_chain;
 mod role;
 
 use std::sync::Arc;
+use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
+use consensus::meter::ChainMeter as _;
+use consensus::wal::SavedSummary;
 use consensus::{Chain, Member};
 use input::advice::NEXT;
 use ledger::{BlockReader, BlockStore};
@@ -32,6 +35,7 @@ use super::join_files::JoinFiles;
 use super::membership::ConfiguredRole;
 use super::node_context::NodeContext;
 use super::refused::RefusedConfig;
+use super::saved;
 use super::view::{ChannelError, View};
 use crate::cluster::onboarding::JoinBlock;
 use crate::processor::{ProcessError, Rules};
@@ -153,6 +157,9 @@ impl ChainSupport {
     }
 
     fn readable(channel: ChannelId, node: &Arc<NodeContext>, view: Option<View>, reason: &str) -> Arc<Self> {
+        if let Some(view) = &view {
+            saved::search_quarantined(node, &channel, view);
+        }
         let support = Self {
             view: view.map(Arc::new),
             ..Self::closed(channel, node)
@@ -204,6 +211,25 @@ impl ChainSupport {
         self.view
             .as_ref()
             .map_or(Height::EMPTY, |view| view.reader().height())
+    }
+
+    /// Describes the envelopes that this node has saved and not yet seen in a block.
+    pub(crate) fn saved_summary(&self) -> SavedSummary {
+        self.node.saved_summary(&self.channel)
+    }
+
+    /// Counts the losses that no chain reports to its meter: those of a corrupt log, and of a custom consensus type.
+    pub(crate) fn count_losses(&self) {
+        let Some(meter) = self.node.metrics.channel(self.channel.as_str()) else {
+            return;
+        };
+        if let Some(log) = self.node.consenters.log() {
+            log.take_exits(&self.channel).report(&self.channel, &*meter);
+        }
+        if let ChannelRole::Chain { chain, dropped, .. } = &*self.role() {
+            let total = chain.status().dropped;
+            meter.lost(total.saturating_sub(dropped.fetch_max(total, Ordering::Relaxed)));
+        }
     }
 
     /// Returns true until the join block is in the ledger.
@@ -293,6 +319,7 @@ impl ChainSupport {
                 ChannelRole::Chain {
                     chain,
                     consensus_type,
+                    ..
                 },
                 Some(view),
             ) => {

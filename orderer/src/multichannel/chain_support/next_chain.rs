@@ -38,6 +38,7 @@ impl NextChain {
                 ChannelRole::Chain {
                     chain,
                     consensus_type,
+                    ..
                 } if *consensus_type == self.consensus_type => return Ok(Arc::clone(chain)),
                 ChannelRole::Chain { .. } if self.health.get() == Health::Running => {}
                 _ => return Err(EnqueueError::Halted),
@@ -139,6 +140,7 @@ mod tests {
         Arc::new(ChannelRole::Chain {
             chain: Arc::new(RefusingChain(consensus_type)),
             consensus_type: consensus_type.to_owned(),
+            dropped: 0.into(),
         })
     }
 

@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
+use std::sync::atomic::{AtomicU64, Ordering};
 use std::time::{Duration, Instant};
 
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
@@ -22,6 +22,7 @@ use crate::multichannel::error::RoleError;
 use crate::multichannel::health::Health;
 use crate::multichannel::manager::system::tracker::Tracker;
 use crate::multichannel::membership::{ConfiguredRole, StopWhenConsenter};
+use crate::multichannel::saved;
 use crate::multichannel::view::{ChannelError, NewestBlock};
 use crate::processor::verify_pool::panic_text;
 
@@ -45,6 +46,8 @@ pub enum ChannelRole {
         chain: Arc<dyn Chain>,
         /// The consensus type that the chain was created for.
         consensus_type: String,
+        /// The part of [`consensus::ChainStatus::dropped`] that the channel has counted.
+        dropped: AtomicU64,
     },
     /// The node fetches blocks from other orderers.
     Follower {
@@ -108,7 +111,13 @@ pub(super) fn start(support: &Arc<ChainSupport>, ledger: Arc<ChannelLedger>) {
         short_roles: 0,
     };
     let key_changes = support.node.tls_key_changes.subscribe();
-    let has_begun = match supervisor.try_prepare(NextRole::FromConfig) {
+    support.node.summarize_saved(&support.channel);
+    let prepared = if support.saved_summary().has_origin {
+        Ok(None) // other orderers may have to be asked first
+    } else {
+        supervisor.try_prepare(NextRole::FromConfig)
+    };
+    let has_begun = match prepared {
         Ok(role) => role.map(|role| supervisor.begin(role)).is_some(),
         Err(reason) => return supervisor.quarantine(reason),
     };
@@ -140,6 +149,7 @@ struct RoleSupervisor {
 impl RoleSupervisor {
     async fn run(mut self, mut key_changes: watch::Receiver<()>) {
         while let Some(next) = self.next_role(&mut key_changes).await {
+            self.support.count_losses();
             self.back_off_after_short_roles().await;
             self.settle().await;
             if !self.begin_next(next).await {
@@ -153,8 +163,13 @@ impl RoleSupervisor {
     async fn begin_next(&self, next: NextRole) -> bool {
         loop {
             let (supervisor, next) = (self.clone(), next.clone());
-            // Preparing a role reads the consenter's log, which blocks.
-            match tokio::task::spawn_blocking(move || supervisor.try_prepare(next)).await {
+            let prepared = if saved::may_begin(&self.support, &self.ledger).await {
+                // Preparing a role reads the consenter's log, which blocks.
+                tokio::task::spawn_blocking(move || supervisor.try_prepare(next)).await
+            } else {
+                Ok(Ok(None))
+            };
+            match prepared {
                 Ok(Ok(Some(role))) => {
                     self.begin(role);
                     return true;
@@ -382,6 +397,7 @@ impl RoleSupervisor {
                 let role = ChannelRole::Chain {
                     chain,
                     consensus_type,
+                    dropped: AtomicU64::new(0),
                 };
                 support.role.store(Arc::new(role));
                 support.health.set(&Health::Running);
@@ -420,6 +436,7 @@ impl RoleSupervisor {
         } else {
             support.node.cluster.follow(spec)
         };
+        let follower = saved::with_hand_over(follower, &support.node, &self.ledger);
         let reason = reason.map(|reason| match &support.members().unwrap_or_default()[..] {
             [first, _] if first.identity.is_none() => format!(
                 "{reason}. With two consenters there is no quorum for a config update: see `orderer ledger allow-vote --help`"

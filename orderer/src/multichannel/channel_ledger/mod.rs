@@ -10,7 +10,7 @@ use std::sync::Arc;
 use std::time::SystemTime;
 
 use configtx::Bundle;
-use consensus::{ConsenterMetadata, WriteError};
+use consensus::{ConsenterMetadata, Member, WriteError};
 use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use ledger::{BlockReader, BlockStore, PruneError, ReadError, RepairError, SegmentRepair, UnreadableBlock};
@@ -98,6 +98,17 @@ impl ChannelLedger {
 
     pub fn reader(&self) -> &BlockReader {
         self.view.reader()
+    }
+
+    /// Returns the consenters of the current config; none if they cannot be read.
+    pub(super) fn members(&self) -> Vec<Member> {
+        let members = self.node.members(self.rules().bundle());
+        members.ok().flatten().unwrap_or_default()
+    }
+
+    /// Returns the oldest block that must still be searched for saved envelopes.
+    pub(super) fn first_unsearched(&self) -> Option<BlockNumber> {
+        self.node.saved_summary(&self.channel).first_unsearched
     }
 
     /// The consenter metadata of the newest block.

@@ -45,6 +45,7 @@ use crate::processor::verify_pool::panic_text;
 
 pub(super) use expensive::is_expensive;
 pub use join::JoinedChannel;
+pub(super) use remove::removed_chain;
 pub use start::OpenError;
 pub(crate) use start::retry_while_locked;
 
@@ -139,6 +140,8 @@ impl Manager {
     fn insert_all(&self, opened: &[Arc<ChainSupport>]) {
         for channel in opened {
             self.node.metrics.open_channel(channel.id());
+            self.node.summarize_saved(channel.id());
+            channel.count_losses();
         }
         self.channels.rcu(|channels| {
             let mut channels = Channels::clone(channels);

@@ -2,7 +2,7 @@
 //!
 //! ```text
 //! intake closes ─> chain or follower halts ─> marker ─> consenter's log, join file ─> index, files ─> marker deleted ─> 204
-//!                   Raft state is retained     after this, a crash only delays the removal
+//!            Raft state and saves are retained after this, a crash only delays the removal
 //! ```
 //!
 //! A failed removal leaves the channel partially removed and records the reason. Another request or the next restart
@@ -22,11 +22,12 @@ use crate::multichannel::chain_support::ChainSupport;
 use crate::multichannel::descriptors::read_retrying;
 use crate::multichannel::error::{CleanupError, RemoveError};
 use crate::multichannel::health::Health;
+use crate::multichannel::saved::{OnRemoval, prepare_removal};
 use crate::multichannel::view::View;
 
 impl Manager {
     /// Removes `channel`. Completes when all its data is deleted.
-    pub async fn remove(self: &Arc<Self>, channel: ChannelId) -> Result<(), RemoveError> {
+    pub async fn remove(self: &Arc<Self>, channel: ChannelId, saved: OnRemoval) -> Result<(), RemoveError> {
         self.until_removable(&channel).await?;
         self.check_system_removal(&channel)?;
         if self.get(channel.as_str()).is_none() {
@@ -38,7 +39,7 @@ impl Manager {
         let manager = Arc::clone(self);
         // Run the removal in its own task, so that a client disconnect does not cancel it.
         let removing = tokio::spawn(async move {
-            let removed = manager.remove_permanently(&channel).await;
+            let removed = manager.remove_permanently(&channel, saved).await;
             manager.removing.lock().remove(&channel);
             removed
         });
@@ -70,7 +71,11 @@ impl Manager {
         }
     }
 
-    pub(super) async fn remove_whole(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+    pub(super) async fn remove_whole(
+        self: &Arc<Self>,
+        name: &ChannelId,
+        saved: OnRemoval,
+    ) -> Result<(), RemoveError> {
         let _one_at_a_time = self.changing.lock().await;
         let channel = self.get(name.as_str()).ok_or(RemoveError::NoChannel)?;
         self.postponed.lock().remove(name);
@@ -91,6 +96,7 @@ impl Manager {
         let manager = Arc::clone(self);
         let removed = tokio::task::spawn_blocking(move || {
             let name = channel.id().clone();
+            prepare_removal(&channel, saved)?;
             manager.retire(&channel)?;
             if has_stopped {
                 manager.retain_blocks(&channel);
@@ -117,7 +123,7 @@ impl Manager {
 }
 
 /// Identifies the chain in this ledger. Returns `None` if too many of its first blocks are unreadable.
-fn removed_chain(view: &View) -> Option<RemovedChain> {
+pub(in crate::multichannel) fn removed_chain(view: &View) -> Option<RemovedChain> {
     Some(RemovedChain {
         genesis: hash_of(view.reader(), BlockNumber::GENESIS).ok()??,
         first: hash_of(view.reader(), BlockNumber(1)).ok()?,

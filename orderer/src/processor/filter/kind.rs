@@ -2,14 +2,15 @@
 //! consenters do not vote for blocks that contain other types.
 
 use configtx::orderer_config::OrdererConfig;
-use protos::wire::common::{ChannelHeader, HeaderType};
+use consensus::requirements::is_endorser_transaction;
+use protos::wire::common::ChannelHeader;
 
 use crate::processor::ProcessError;
 
 /// Checks the type of a normal message.
 pub fn check(header: &ChannelHeader, orderer: &OrdererConfig) -> Result<(), ProcessError> {
     let found = header.r#type;
-    if found == HeaderType::EndorserTransaction as i32 {
+    if is_endorser_transaction(found) {
         return Ok(());
     }
     let consensus = orderer.consensus_type.kind.clone();

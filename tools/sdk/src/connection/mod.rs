@@ -360,7 +360,8 @@ impl Connection {
 
     /// Starts a bidirectional stream of raw messages. Returns when the server's headers arrive, which may be as late as
     /// its first response.
-    pub(crate) async fn stream(
+    #[doc(hidden)]
+    pub async fn stream(
         &self,
         path: &'static str,
         request: Request<impl Stream<Item = Bytes> + Send + 'static>,

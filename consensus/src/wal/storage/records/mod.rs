@@ -11,6 +11,7 @@
 //! | hard state | term, vote, commit: `u64` each |
 //! | members | index `u64`, then each id `u64` |
 //! | retired | hash of the genesis block, 32 bytes; the byte 0, or 1 and the hash of block 1; metadata to the end. Empty if not retired |
+//! | saved origin | like `retired`. Empty unless the saved envelopes have outlasted their channel |
 //! | unordered | see `saves` |
 //! | taken part | term, the id from which the list is complete: `u64` each; then each id `u64` |
 //! | checkpoint | index, term, block number, count of voters: `u64` each; each voter `u64`; the block to the end |
@@ -36,8 +37,17 @@ const MEMBERS: &str = "members";
 const RETIRED: &str = "retired";
 const UNORDERED: &str = "unordered";
 const TAKEN_PART: &str = "taken-part";
+const SAVED_ORIGIN: &str = "saved-origin";
 /// Names of all records that a channel may have.
-pub const NAMES: [&str; 6] = [IDENTITY, HARD_STATE, MEMBERS, RETIRED, UNORDERED, TAKEN_PART];
+pub const NAMES: [&str; 7] = [
+    IDENTITY,
+    HARD_STATE,
+    MEMBERS,
+    RETIRED,
+    UNORDERED,
+    TAKEN_PART,
+    SAVED_ORIGIN,
+];
 
 /// Tag that precedes the loss reason in an identity record.
 const LOST: u8 = 1;
@@ -65,7 +75,7 @@ impl Bounds {
 pub fn encode_records(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
     let is_back = write.resets || write.returns;
     let retired = write.retires.as_deref();
-    let replaces_saved = write.effective_save().is_some_and(|save| save.extends == 0);
+    let replaces_saved = write.save.as_ref().is_some_and(|save| save.extends == 0);
     let records = [
         (IDENTITY, write.identity.as_ref().map(identity_bytes)),
         (HARD_STATE, write.hard_state.map(hard_state_bytes)),
@@ -75,6 +85,10 @@ pub fn encode_records(write: &LogWrite) -> Vec<(&'static str, Vec<u8>)> {
         ),
         (MEMBERS, write.members.as_ref().map(members_bytes)),
         (UNORDERED, replaces_saved.then(|| record([]))),
+        (
+            SAVED_ORIGIN,
+            replaces_saved.then(|| retired_bytes(write.saved_origin.as_deref())),
+        ),
         (TAKEN_PART, write.participants.as_deref().map(participants_bytes)),
     ];
     let records = records.into_iter();
@@ -97,6 +111,7 @@ pub fn read_record(name: &str, record: &Bytes, state: &mut LogState) -> Result<(
                 state.saved = saved;
             }
         }
+        SAVED_ORIGIN => state.saved.origin = read_retired(record)?,
         TAKEN_PART => state.participants = read_participants(record)?,
         _ => {}
     }

@@ -38,7 +38,7 @@ fn only_pending_envelopes_are_read_after_purges_and_restarts() {
 }
 
 #[test]
-fn reset_keeps_saved_envelopes_and_removal_deletes_them() {
+fn reset_and_removal_keep_saved_envelopes() {
     let mut world = World::new();
     world.write("ch", save(1, 0));
     let reset = LogWrite {
@@ -49,9 +49,24 @@ fn reset_keeps_saved_envelopes_and_removal_deletes_them() {
     world.open().unwrap();
     assert_eq!(saved_ids(&world), [1]);
     assert_eq!(world.log().channels(), [], "saves are no member state");
+    let origin = crate::wal::RetiredLogOrigin {
+        genesis: [1; 32],
+        first: None,
+        members: bytes::Bytes::new(),
+    };
+    let parked = LogWrite {
+        saved_origin: Some(Box::new(origin.clone())),
+        ..save(1, 0)
+    };
+    world.write("ch", parked);
+    world.write("ch", entries(1..=2, 1));
     world.log().remove(&channel("ch")).unwrap();
     world.open().unwrap();
-    assert_eq!(saved_ids(&world), [0; 0]);
+    let left = world.log().load(&channel("ch")).unwrap();
+    assert!(left.is_blank());
+    assert_eq!((saved_ids(&world), left.saved.origin), (vec![1], Some(origin)));
+    world.write("ch", save(2, 0));
+    assert_eq!(world.log().saved(&channel("ch")).unwrap().origin, None);
 }
 
 #[test]

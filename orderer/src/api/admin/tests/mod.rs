@@ -124,7 +124,11 @@ impl Registrar for Fake {
         async move { outcome }.boxed()
     }
 
-    fn remove<'a>(&'a self, channel: &'a ChannelId) -> BoxFuture<'a, Result<(), RemoveError>> {
+    fn remove<'a>(
+        &'a self,
+        channel: &'a ChannelId,
+        _: crate::multichannel::saved::OnRemoval,
+    ) -> BoxFuture<'a, Result<(), RemoveError>> {
         let mut channels = self.channels.lock();
         let before = channels.len();
         channels.retain(|info| info.name != *channel);

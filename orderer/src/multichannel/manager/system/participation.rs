@@ -11,6 +11,7 @@ use crate::cause::cause;
 use crate::cluster::onboarding::FollowerState;
 use crate::multichannel::error::{JoinError, RemoveError};
 use crate::multichannel::join_block::CheckedJoin;
+use crate::multichannel::saved::OnRemoval;
 use crate::multichannel::{ChainSupport, ChannelRole, Health, Manager};
 
 impl Manager {
@@ -70,15 +71,20 @@ impl Manager {
     pub(in crate::multichannel::manager) async fn remove_permanently(
         self: &Arc<Self>,
         name: &ChannelId,
+        saved: OnRemoval,
     ) -> Result<(), RemoveError> {
         if self.node.system.is(name) {
-            self.remove_system_channel(name).await
+            self.remove_system_channel(name, saved).await
         } else {
-            self.mark_and_remove(name).await
+            self.mark_and_remove(name, saved).await
         }
     }
 
-    async fn mark_and_remove(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+    async fn mark_and_remove(
+        self: &Arc<Self>,
+        name: &ChannelId,
+        saved: OnRemoval,
+    ) -> Result<(), RemoveError> {
         if self.node.system.exists() {
             self.markers
                 .set_removed(name)
@@ -87,11 +93,15 @@ impl Manager {
         if let Some(creation) = self.node.system.created.lock().get_mut(name) {
             creation.is_own = false;
         }
-        self.remove_whole(name).await
+        self.remove_whole(name, saved).await
     }
 
     /// Also removes the channels that this node does not serve, whose blocks it would otherwise begin to copy.
-    async fn remove_system_channel(self: &Arc<Self>, name: &ChannelId) -> Result<(), RemoveError> {
+    async fn remove_system_channel(
+        self: &Arc<Self>,
+        name: &ChannelId,
+        saved: OnRemoval,
+    ) -> Result<(), RemoveError> {
         self.create_pending().await;
         let tracked: Vec<_> = self
             .channels()
@@ -100,9 +110,9 @@ impl Manager {
             .map(|one| one.id().clone())
             .collect();
         for channel in tracked.iter().filter(|channel| *channel != name) {
-            self.mark_and_remove(channel).await?;
+            self.mark_and_remove(channel, OnRemoval::Keep).await?;
         }
-        self.mark_and_remove(name).await?;
+        self.mark_and_remove(name, saved).await?;
         self.markers
             .clear_system(name)
             .map_err(|error| RemoveError::Failed(cause(error)))?;

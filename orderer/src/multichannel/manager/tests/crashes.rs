@@ -5,6 +5,7 @@ use protos::SealedBlock;
 use super::roles::{MEMBER, UNKNOWN_HOST, name, open_with};
 use super::*;
 use crate::multichannel::fakes::{CHANNEL, Fakes, block};
+use crate::multichannel::saved::OnRemoval;
 
 const JOIN_FILE: &str = "pendingops/join/raft-three.join";
 const TEMPORARY_JOIN_FILE: &str = "pendingops/join/raft-three.join~";
@@ -234,6 +235,6 @@ async fn failed_removal_at_startup_is_reported_and_keeps_marker() {
     assert!(shown, "{health}");
     assert!(folder.has(MARKER) && folder.has(CHAIN));
     *fakes.consenter.cannot_remove.lock() = None;
-    manager.remove(name()).await.unwrap();
+    manager.remove(name(), OnRemoval::Keep).await.unwrap();
     assert!(!folder.has(MARKER) && !folder.has(CHAIN));
 }

@@ -20,6 +20,7 @@ use crate::multichannel::error::JoinError;
 use crate::multichannel::health::Health;
 use crate::multichannel::intake::{CheckedEnvelope, Checker as _, Refusal};
 use crate::multichannel::refused::Reports;
+use crate::multichannel::saved::OnRemoval;
 use crate::testing::{self, Genesis};
 
 fn open(folder: &Path) -> Arc<Manager> {
@@ -481,7 +482,10 @@ async fn expensive_config_delays_only_its_own_start() {
     );
 
     manager.start_reopening();
-    manager.remove(ChannelId::parse("gone").unwrap()).await.unwrap();
+    manager
+        .remove(ChannelId::parse("gone").unwrap(), OnRemoval::Keep)
+        .await
+        .unwrap();
     testing::until(|| manager.get("slow").unwrap().health() == Health::Running).await;
     assert_eq!(order(&manager, "slow", "a").await, Ok(BlockNumber(1)));
     assert!(manager.get("gone").is_none());

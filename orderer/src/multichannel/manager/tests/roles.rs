@@ -10,6 +10,7 @@ use crate::api::deliver::source::Channels as _;
 use crate::cluster::onboarding::FollowerEnd;
 use crate::multichannel::error::RemoveError;
 use crate::multichannel::fakes::{CHANNEL, Fakes, block};
+use crate::multichannel::saved::OnRemoval;
 
 /// Two hosts: one is listed in every config of the test vectors' channel, and the other in none.
 pub(super) const MEMBER: &str = "o1.ord.vec.test";
@@ -271,11 +272,11 @@ async fn a_removed_channel_is_joined_again_in_the_same_process() {
     let node = Node::on(MEMBER);
     for _ in 0..2 {
         node.join(0).await;
-        node.manager.remove(name()).await.unwrap();
+        node.manager.remove(name(), OnRemoval::Keep).await.unwrap();
         assert!(node.manager.channels().is_empty());
     }
     assert_eq!(*node.fakes.consenter.removed.lock(), [name(), name()]);
-    let missing = node.manager.remove(name()).await.unwrap_err();
+    let missing = node.manager.remove(name(), OnRemoval::Keep).await.unwrap_err();
     assert!(matches!(missing, RemoveError::NoChannel), "{missing}");
 }
 
@@ -284,13 +285,18 @@ async fn failed_removal_is_reported_and_resumes_on_retry() {
     let node = Node::on(MEMBER);
     node.join(0).await;
     *node.fakes.consenter.cannot_remove.lock() = Some("its log is stuck".to_owned());
-    let error = node.manager.remove(name()).await.unwrap_err().to_string();
+    let error = node
+        .manager
+        .remove(name(), OnRemoval::Keep)
+        .await
+        .unwrap_err()
+        .to_string();
     assert!(error.contains("its log is stuck"), "{error}");
     assert_eq!(node.shown(), (Relation::Consenter, Shown::Failed, 0));
     let joined = node.rest().join(block(0)).await;
     assert!(matches!(joined, Err(JoinError::RemovalFailed)));
     *node.fakes.consenter.cannot_remove.lock() = None;
-    node.manager.remove(name()).await.unwrap();
+    node.manager.remove(name(), OnRemoval::Keep).await.unwrap();
     node.join(0).await;
 }
 

@@ -1,0 +1,139 @@
+//! Keeps saved envelopes while their channel is removed, and recognizes their chain when a channel of that name is joined.
+
+use std::sync::Arc;
+
+use consensus::ConsenterSupport as _;
+use consensus::saving::Exit;
+use consensus::wal::{LogError, RetiredLogOrigin, SavedEnvelopes};
+use protos::Height;
+use protos::block::Hash;
+use supervisor::block_in_place;
+
+use super::Saved;
+use crate::multichannel::manager::removed_chain;
+use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
+
+/// What the removal of a channel does with its saved envelopes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum OnRemoval {
+    /// They are ordered if this node joins the same chain again.
+    Keep,
+    /// The operator has asked to delete them.
+    Discard,
+}
+
+/// Whether the ledger continues the chain that has accepted the envelopes.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Origin {
+    /// The first blocks are the same.
+    SameChain,
+    /// The channel was created again, perhaps from the same genesis block.
+    OtherChain,
+    /// The first blocks are not available yet.
+    Unknown,
+}
+
+/// Searches the ledger for the last time, and records its chain. Performs blocking I/O.
+pub(in crate::multichannel) fn prepare_removal(
+    channel: &ChainSupport,
+    choice: OnRemoval,
+) -> Result<(), LogError> {
+    let Some(mut saved) = Saved::load(channel.node(), channel.id())? else {
+        return Ok(());
+    };
+    if let Some(view) = channel.view().filter(|_| saved.stored.origin.is_none()) {
+        saved.search(view)?;
+        let origin = removed_chain(view).map(RetiredLogOrigin::from);
+        saved.set_origin(origin)?;
+    }
+    if choice == OnRemoval::Discard {
+        saved.remove_all(&Exit::Discarded)?;
+    } else if saved.is_copied()? {
+        saved.remove_all(&Exit::copied_log())?;
+    }
+    if let count @ 1.. = saved.stored.envelopes.len() {
+        let name = channel.id();
+        tracing::warn!(target: LOGGER, "channel {name}: keeping {count} saved envelopes until the channel is joined again");
+    }
+    Ok(())
+}
+
+/// Returns false while a chain could put the saved envelopes into the wrong ledger.
+pub(in crate::multichannel) async fn may_begin(channel: &ChainSupport, ledger: &Arc<ChannelLedger>) -> bool {
+    if !channel.saved_summary().has_origin {
+        return true;
+    }
+    let checked = async {
+        let saved = block_in_place(|| Saved::load(channel.node(), channel.id()))?;
+        match saved {
+            Some(mut saved) => saved.check_origin(ledger).await,
+            None => Ok(true),
+        }
+    };
+    match checked.await {
+        // Only the other consenters can end the doubt about a ledger that has just the genesis block.
+        Ok(is_known) => is_known || channel.is_onboarding() || channel.height() != Height(1),
+        Err(error) => {
+            tracing::warn!(target: LOGGER, "channel {}: cannot check the saved envelopes: {error}", channel.id());
+            false
+        }
+    }
+}
+
+impl Saved {
+    /// Removes the envelopes if they belong to another chain. Returns false while that is unknown.
+    pub(super) async fn check_origin(&mut self, ledger: &Arc<ChannelLedger>) -> Result<bool, LogError> {
+        let Some(origin) = &self.stored.origin else {
+            return Ok(true);
+        };
+        let found = compare(origin, ledger).await;
+        block_in_place(|| match found {
+            Origin::SameChain => self.search(ledger.view()).and_then(|_| self.set_origin(None)),
+            Origin::OtherChain => {
+                let reason = "they belong to an earlier channel with this name".to_owned();
+                self.remove_all(&Exit::Untraceable(reason))
+            }
+            Origin::Unknown => Ok(()),
+        })?;
+        Ok(found != Origin::Unknown)
+    }
+
+    fn set_origin(&mut self, origin: Option<RetiredLogOrigin>) -> Result<(), LogError> {
+        let stored = self.stored.clone();
+        self.store(SavedEnvelopes { origin, ..stored })
+    }
+}
+
+async fn compare(origin: &RetiredLogOrigin, ledger: &Arc<ChannelLedger>) -> Origin {
+    let Some(own) = block_in_place(|| removed_chain(ledger.view())) else {
+        return Origin::Unknown;
+    };
+    match (origin.first, own.first) {
+        _ if origin.genesis != own.genesis => Origin::OtherChain,
+        (Some(was), Some(is)) if was != is => Origin::OtherChain,
+        (Some(first), None) => ask_consenters(first, ledger).await,
+        _ => Origin::SameChain,
+    }
+}
+
+/// Searches the other consenters for block 1, whose hash was `first`.
+async fn ask_consenters(first: Hash, ledger: &Arc<ChannelLedger>) -> Origin {
+    let mut others = ledger.members();
+    if let Some(own) = ledger.own_place(&others) {
+        others.remove(own);
+    }
+    if others.is_empty() {
+        return Origin::OtherChain;
+    }
+    let source = Arc::clone(ledger).block_source();
+    let (served, heights) = tokio::join!(source.first_blocks(), source.heights(others));
+    let has_no_blocks = |height: &Option<Height>| height.is_some_and(|height| height <= Height(1));
+    if served.contains(&first) {
+        Origin::SameChain
+    } else if !served.is_empty() || heights.consenters.iter().all(has_no_blocks) {
+        Origin::OtherChain
+    } else {
+        tracing::warn!(target: LOGGER, "channel {}: waiting for a consenter that has block 1, because envelopes were saved before the channel was removed", ledger.channel_id());
+        Origin::Unknown
+    }
+}
