@@ -34,19 +34,35 @@ class Objects(unittest.TestCase):
         cls.full = render(ALL_VALUES)
 
     def test_immutable_fields_match_installed_releases(self) -> None:
-        claim = {"accessModes": ["ReadWriteOnce"], "resources": {"requests": {"storage": "20Gi"}}}
-        released = {
-            "serviceName": "ordain",
-            "podManagementPolicy": "Parallel",
-            "selector": {"matchLabels": SELECTOR},
-            "volumeClaimTemplates": [{"metadata": {"name": "data", "labels": SELECTOR}, "spec": claim}],
-        }
+        selector = {"matchLabels": {**SELECTOR, "ordain/node": "ordain-0"}}
+        released = {"serviceName": "ordain", "podManagementPolicy": "Parallel", "selector": selector}
         for objects in (self.default, self.full):
-            spec = objects["StatefulSet/ordain"]["spec"]
+            spec = objects["StatefulSet/ordain-0"]["spec"]
             immutable = spec.keys() - {"replicas", "template", "updateStrategy"}
             self.assertEqual({key: spec[key] for key in immutable}, released)
-            mounts = spec["template"]["spec"]["containers"][0]["volumeMounts"]
-            self.assertIn({"name": "data", "mountPath": LEDGER}, mounts)
+            self.assertEqual(objects["Service/ordain-0"]["spec"]["selector"], selector["matchLabels"])
+
+    def test_nodes_keep_the_volumes_of_earlier_charts(self) -> None:
+        for node in ("ordain-0", "ordain-1", "ordain-2"):
+            pod = pod_of(self.default[f"StatefulSet/{node}"])
+            self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": f"data-{node}"}}, pod["volumes"])
+            self.assertIn({"name": "data", "mountPath": LEDGER}, pod["containers"][0]["volumeMounts"])
+            claim = self.default[f"PersistentVolumeClaim/data-{node}"]
+            self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
+
+    def test_each_pod_mounts_only_its_own_secrets(self) -> None:
+        maintenance = render(ALL_VALUES, "--set=maintenance=true")
+        for index in range(4):
+            node = f"ordain-{index}"
+            for pod in (
+                pod_of(self.full[f"StatefulSet/{node}"]),
+                maintenance[f"Pod/ordain-maintenance-{index}"]["spec"],
+            ):
+                sources = [
+                    source for volume in pod["volumes"] for source in volume.get("projected", {}).get("sources", [])
+                ]
+                self.assertEqual([source["secret"]["name"] for source in sources], [node, f"{node}-tls"])
+                self.assertFalse(pod["automountServiceAccountToken"])
 
     def test_reused_values_of_first_release_render_the_defaults(self) -> None:
         released = "nodes image mspId settings storage resources service metrics nodeSelector tolerations"
@@ -55,9 +71,9 @@ class Objects(unittest.TestCase):
 
     def test_optional_values_reach_the_pod(self) -> None:
         values = yaml.safe_load((PACKAGING / "tests/all-values.yaml").read_text())
-        template = self.full["StatefulSet/ordain"]["spec"]["template"]
+        template = self.full["StatefulSet/ordain-0"]["spec"]["template"]
         pod, container = template["spec"], template["spec"]["containers"][0]
-        self.assertEqual(template["metadata"]["labels"], {**SELECTOR, "team": "ledger"})
+        self.assertEqual(template["metadata"]["labels"], {**SELECTOR, "ordain/node": "ordain-0", "team": "ledger"})
         self.assertEqual(template["metadata"]["annotations"], values["podAnnotations"])
         self.assertEqual(pod["initContainers"], values["initContainers"])
         self.assertEqual(container["envFrom"], values["envFrom"])
@@ -73,7 +89,7 @@ class Objects(unittest.TestCase):
     def test_admin_listener_admits_only_the_listed_administrators(self) -> None:
         reused, renamed = (render(f"--set=secrets.identity.admins={value}") for value in ("", "staff.pem"))
         for objects, entry in ((self.default, "admins.crt"), (reused, "admins.crt"), (renamed, "staff.pem")):
-            pod = pod_of(objects["StatefulSet/ordain"])
+            pod = pod_of(objects["StatefulSet/ordain-0"])
             setting = {"name": "ORDERER_ADMIN_TLS_CLIENTROOTCAS", "value": "[/etc/ordain/$(POD)/tls/admins.crt]"}
             self.assertIn(setting, pod["containers"][0]["env"])
             (keys,) = (volume for volume in pod["volumes"] if volume["name"] == "keys")
@@ -86,7 +102,7 @@ class Objects(unittest.TestCase):
             self.assertEqual([port["port"] for port in service["spec"]["ports"]], ports)
 
     def test_numbers_in_settings_have_no_exponent(self) -> None:
-        env = pod_of(self.full["StatefulSet/ordain"])["containers"][0]["env"]
+        env = pod_of(self.full["StatefulSet/ordain-0"])["containers"][0]["env"]
         self.assertIn({"name": "ORDERER_GENERAL_MAXRECVMSGSIZE", "value": "104857600"}, env)
         self.assertIn({"name": "ORDERER_GENERAL_TRACING_SAMPLERATIO", "value": "0.25"}, env)
 
@@ -123,12 +139,12 @@ class Objects(unittest.TestCase):
 
     def test_on_delete_strategy_restarts_nothing(self) -> None:
         objects = render("--set=updateStrategy=OnDelete")
-        self.assertEqual(objects["StatefulSet/ordain"]["spec"]["updateStrategy"]["type"], "OnDelete")
+        self.assertEqual(objects["StatefulSet/ordain-0"]["spec"]["updateStrategy"]["type"], "OnDelete")
         self.assertIn("--only-evictions", pod_of(objects["Deployment/ordain-coordinator"])["containers"][0]["args"])
 
     def test_adding_a_node_keeps_the_pod_template(self) -> None:
         larger = render("--set=nodes=4")
-        self.assertEqual(pod_of(larger["StatefulSet/ordain"]), pod_of(self.default["StatefulSet/ordain"]))
+        self.assertEqual(pod_of(larger["StatefulSet/ordain-0"]), pod_of(self.default["StatefulSet/ordain-0"]))
 
 
 class Nodes(NetworkTest):
@@ -148,10 +164,10 @@ class Nodes(NetworkTest):
             secrets[f"ordain-{index}-tls"] = {"ca.crt": ca, "tls.crt": certificate, "tls.key": key}
         return secrets
 
-    def configure(self, node: Container, pod: Any, name: str) -> None:
+    def configure(self, node: Container, pod: Any) -> None:
         """Applies the variables and volumes of a pod, as the kubelet does."""
         (container,) = pod["containers"]
-        env = {variable["name"]: variable.get("value", name) for variable in container["env"]}
+        env = {variable["name"]: variable["value"] for variable in container["env"]}
         node.env = {variable: value.replace("$(POD)", env["POD"]) for variable, value in env.items()}
         mounts = {mount["name"]: mount["mountPath"] for mount in container["volumeMounts"]}
         node.volumes = [mounts["data"]]
@@ -159,19 +175,19 @@ class Nodes(NetworkTest):
         secrets = self.secrets()
         for source in (source["secret"] for source in keys["projected"]["sources"]):
             self.assertTrue(source["optional"])
-            for item in source["items"] if source["name"] in secrets else []:
+            for item in source["items"]:
                 node.files[f"{mounts['keys']}/{item['path']}"] = secrets[source["name"]][item["key"]]
 
     def install(self, *options: str) -> None:
         self.objects = render(*options)
         for index, node in enumerate(self.nodes):
-            self.configure(node, pod_of(self.objects["StatefulSet/ordain"]), f"ordain-{index}")
+            self.configure(node, pod_of(self.objects[f"StatefulSet/ordain-{index}"]))
             node.start()
         # Without a query, /readyz does not ask for any channel.
         self.wait_for(lambda: all(node.get(7054, "/readyz")[0] == 200 for node in self.nodes), "the nodes to start")
 
     def is_ready(self, node: Container) -> bool:
-        probe = pod_of(self.objects["StatefulSet/ordain"])["containers"][0]["readinessProbe"]
+        probe = pod_of(self.objects["StatefulSet/ordain-0"])["containers"][0]["readinessProbe"]
         *command, address = probe["exec"]["command"]
         return node.execute(*command, address.replace("127.0.0.1", node.host)).returncode == 0
 
@@ -233,13 +249,12 @@ class Nodes(NetworkTest):
         node.remove()
 
         objects = render("--set=nodes=1,maintenance=true")
-        self.assertEqual(objects["StatefulSet/ordain"]["spec"]["replicas"], 0)
+        self.assertEqual(objects["StatefulSet/ordain-0"]["spec"]["replicas"], 0)
         self.assertNotIn("Deployment/ordain-coordinator", objects)
-        claim = objects["PersistentVolumeClaim/data-ordain-0"]
-        self.assertEqual(claim["metadata"]["annotations"]["helm.sh/resource-policy"], "keep")
+        self.assertIn("PersistentVolumeClaim/data-ordain-0", objects)
         pod = objects["Pod/ordain-maintenance-0"]["spec"]
         self.assertIn({"name": "data", "persistentVolumeClaim": {"claimName": "data-ordain-0"}}, pod["volumes"])
-        self.configure(node, pod, "ordain-maintenance-0")
+        self.configure(node, pod)
         node.create()
         self.succeed(node.execute("orderer", "ledger", "accept-copy"))
 

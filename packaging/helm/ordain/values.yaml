@@ -1,4 +1,4 @@
-# The pods are NAME-0, NAME-1, ..., where NAME is the release name. Each needs a Secret with the pod's name
+# The nodes are NAME-0, NAME-1, ..., where NAME is the release name. Each needs a Secret with the node's name
 # (docs/operating/kubernetes.md).
 nodes: 3
 
@@ -30,7 +30,7 @@ maxUnavailable: null
 # Stops all nodes and mounts each volume in an idle pod NAME-maintenance-N, for commands such as `orderer ledger accept-copy`.
 maintenance: false
 
-# The Secrets of each pod, named POD + suffix, and the names of their entries.
+# The Secrets of each node, named NODE + suffix, and the names of their entries.
 secrets:
   identity:
     suffix: ""

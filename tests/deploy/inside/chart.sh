@@ -41,8 +41,13 @@ watch_start() {
 watch_stop() {
     load_stop
     kill "$watch_pid"
-    awk '{ now = $2 != "<none>" || $3 != "true"; down += now - was[$1]; was[$1] = now; if (down > most) most = down }
-        END { exit most != 1 }' /tmp/pods
+    # The pod of an earlier chart and its waiting successor belong to the same node, and must never run together.
+    awk '{ split($1, name, "-"); node = name[2]; now = $2 == "<none>" && $3 == "true" }
+        !(node in running) { down++ }
+        { down -= running[node] == 0; running[node] += now - was[$1]; was[$1] = now; down += running[node] == 0 }
+        down > most { most = down }
+        running[node] > 1 { twice = 1 }
+        END { exit most != 1 || twice }' /tmp/pods
 }
 
 start_client() {
@@ -75,10 +80,29 @@ previous_version_installs() {
     cluster image ordain:previous "$repository:$previous_version"
     ln -s /w/previous/packaging .
     follow kubernetes/Install/1
-    join "$(seq -s ' ' 0 $((NODES - 1)))"
+    # That chart's pods have the names of their nodes.
+    # shellcheck disable=SC2016 # The manual's variable.
+    edit="$edit"'; s/$node-0/$node/' join "$(seq -s ' ' 0 $((NODES - 1)))"
     ln -sfn /w/source/packaging packaging
     start_client
     eventually client ordain status --once
+}
+
+first_upgrade_cannot_stop_pods() {
+    not upgrade --set image.tag=next,maintenance=true
+    prints 'an earlier chart has created this pod' kubectl logs job/ordain-upgrade-check
+    kubectl get statefulset ordain
+}
+
+stalled_first_upgrade_is_rolled_back() {
+    local first
+    first=$(pod_ids ordain-0)
+    watch_start
+    upgrade --set image.tag=next,secrets.tls.suffix=-missing
+    eventually prints 'Error|CrashLoopBackOff' kubectl get pods
+    REVISION=1 follow 'kubernetes/A stalled upgrade/1'
+    watch_stop
+    [[ $(pod_ids ordain-0) == "$first" ]]
 }
 
 upgrade_under_load_keeps_the_quorum() {
@@ -86,27 +110,35 @@ upgrade_under_load_keeps_the_quorum() {
     TAG=next follow 'kubernetes/Upgrades and drains/1'
     watch_stop
     not prints ":$previous_version" kubectl get pods --output 'jsonpath={..spec.containers[*].image}'
-    eventually evict ordain-1
+    eventually evict ordain-1-0
 }
 
-pod_passes_doctor() { eventually kubectl exec ordain-1 -- orderer doctor; }
+pods_have_only_their_own_keys() {
+    local ordinal
+    for ordinal in $(seq 0 $((NODES - 1))); do
+        [[ $(kubectl exec "ordain-$ordinal-0" -- ls /etc/ordain) == "ordain-$ordinal" ]]
+    done
+    [[ $(kubectl get pvc --output name | wc -l) == "$NODES" ]]
+}
+
+pod_passes_doctor() { eventually kubectl exec ordain-1-0 -- orderer doctor; }
 
 stalled_upgrade_is_rolled_back() {
     local revision first ordinal
     revision=$(helm status ordain --output json | jq .version)
-    first=$(pod_ids ordain-0)
+    first=$(pod_ids ordain-0-0)
     # The new Secret of ordain-1 is missing.
     for ordinal in 0 $(seq 2 $((NODES - 1))); do
         kubectl create secret generic "ordain-$ordinal-new" --from-file="network/orderer$((ordinal + 1))/tls"
     done
     watch_start
     upgrade --set secrets.tls.suffix=-new
-    eventually prints 'Error|CrashLoopBackOff' kubectl get pod ordain-1
-    coordinator_reports 'ordain-1 is not ready'
-    eviction_is_refused ordain-0
+    eventually prints 'Error|CrashLoopBackOff' kubectl get pod ordain-1-0
+    coordinator_reports 'ordain-1-0 is not ready'
+    eviction_is_refused ordain-0-0
     REVISION=$revision follow 'kubernetes/A stalled upgrade/1'
     watch_stop
-    [[ $(pod_ids ordain-0) == "$first" ]]
+    [[ $(pod_ids ordain-0-0) == "$first" ]]
 }
 
 removing_a_member_is_refused() {

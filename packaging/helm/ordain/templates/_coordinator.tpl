@@ -1,6 +1,6 @@
 {{- /* Parts that the coordinator and the upgrade check share. */ -}}
 
-{{- /* Arguments: the root context, the metadata, and the verbs for the StatefulSet and for its pods. */ -}}
+{{- /* Arguments: the root context, the metadata, and the rules besides those that list the nodes. */ -}}
 {{- define "ordain.access" -}}
 {{- $root := index . 0 }}
 {{- $metadata := index . 1 -}}
@@ -12,16 +12,10 @@ apiVersion: rbac.authorization.k8s.io/v1
 kind: Role
 metadata: {{ toJson $metadata }}
 rules:
-  - { apiGroups: [apps], resources: [statefulsets], resourceNames: [{{ quote $root.Release.Name }}], verbs: [{{ index . 2 }}] }
+  - { apiGroups: [apps], resources: [statefulsets], verbs: [list] }
   - { apiGroups: [""], resources: [pods], verbs: [list] }
-  {{- with index . 3 }}
-  - apiGroups: [""]
-    resources: [pods]
-    verbs: [{{ . }}]
-    resourceNames:
-      {{- range until (int $root.Values.nodes) }}
-      - {{ $root.Release.Name }}-{{ . }}
-      {{- end }}
+  {{- range index . 2 }}
+  - {{ toJson . }}
   {{- end }}
 ---
 apiVersion: rbac.authorization.k8s.io/v1
@@ -30,6 +24,19 @@ metadata: {{ toJson $metadata }}
 roleRef: { apiGroup: rbac.authorization.k8s.io, kind: Role, name: {{ $metadata.name }} }
 subjects:
   - { kind: ServiceAccount, name: {{ $metadata.name }}, namespace: {{ quote $root.Release.Namespace }} }
+{{- end -}}
+
+{{- /* A rule for the nodes' pods. Arguments: the root context, the verb, and the suffixes that follow a node's name. */ -}}
+{{- define "ordain.podRule" -}}
+apiGroups: [""]
+resources: [pods]
+verbs: [{{ index . 1 }}]
+resourceNames:
+  {{- range $ordinal := until (int (first .).Values.nodes) }}
+  {{- range last $ }}
+  - {{ (first $).Release.Name }}-{{ $ordinal }}{{ . }}
+  {{- end }}
+  {{- end }}
 {{- end -}}
 
 {{- define "ordain.toolContainer" -}}

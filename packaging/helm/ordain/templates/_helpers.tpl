@@ -11,7 +11,7 @@ app.kubernetes.io/managed-by: {{ .Release.Service }}
 helm.sh/chart: {{ .Chart.Name }}-{{ .Chart.Version }}
 {{- end -}}
 
-{{- /* Settings that override the image's orderer.yaml. Kubernetes replaces $(POD) with the pod's name. */ -}}
+{{- /* Settings that override the image's orderer.yaml. Kubernetes replaces $(POD) with the node's name. */ -}}
 {{- define "ordain.settings" -}}
 ORDERER_GENERAL_LISTENADDRESS: 0.0.0.0
 ORDERER_GENERAL_LOCALMSPID: {{ .Values.mspId | quote }}

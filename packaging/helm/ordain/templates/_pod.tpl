@@ -52,13 +52,13 @@ annotations: {{- toYaml . | nindent 2 }}
 {{- end }}
 {{- end -}}
 
-{{- /* Arguments: the root context, and the `value` or `valueFrom` of the node's name. */ -}}
+{{- /* Arguments: the root context, and the node's name. */ -}}
 {{- define "ordain.nodeContainer" -}}
-{{- $pod := last . }}
+{{- $node := last . }}
 {{- with first . -}}
 {{ include "ordain.image" . }}
 env:
-  - {{ merge (dict "name" "POD") $pod | toJson }}
+  - { name: POD, value: {{ quote $node }} }
   {{- $extra := list }}
   {{- range .Values.extraEnv }}{{ $extra = append $extra .name }}{{ end }}
   {{- range $variable, $value := merge (dict) .Values.settings (include "ordain.settings" . | fromYaml) }}
@@ -84,32 +84,34 @@ volumeMounts:
 {{- end }}
 {{- end -}}
 
+{{- /* Arguments: the root context, and the node's name. */ -}}
 {{- define "ordain.volumes" -}}
+{{- $node := last . }}
+{{- with first . }}
 {{- $secrets := .Values.secrets | default dict -}}
-# All pods share one list of volumes, so each node's keys are in a folder named after its pod. The Secrets are optional: a
-# missing one stops only its own node. The list grows in steps of eight, because every change of it restarts all pods.
+- name: data
+  persistentVolumeClaim: { claimName: data-{{ $node }} }
+# The Secrets are optional, because a key in an HSM has no entry.
 - name: keys
   projected:
     defaultMode: 0440
     sources:
-      {{- range until (div (add .Values.nodes 7) 8 | mul 8 | int) }}
-      {{- $pod := printf "%s-%d" $.Release.Name . }}
       - secret:
-          name: {{ $pod }}{{ dig "identity" "suffix" "" $secrets }}
+          name: {{ $node }}{{ dig "identity" "suffix" "" $secrets }}
           optional: true
           items:
-            - { key: {{ dig "identity" "certificate" "cert.pem" $secrets | quote }}, path: {{ $pod }}/msp/signcerts/cert.pem }
-            - { key: {{ dig "identity" "key" "key.pem" $secrets | quote }}, path: {{ $pod }}/msp/keystore/key.pem }
-            - { key: {{ include "ordain.admins" $ | quote }}, path: {{ $pod }}/tls/admins.crt }
+            - { key: {{ dig "identity" "certificate" "cert.pem" $secrets | quote }}, path: {{ $node }}/msp/signcerts/cert.pem }
+            - { key: {{ dig "identity" "key" "key.pem" $secrets | quote }}, path: {{ $node }}/msp/keystore/key.pem }
+            - { key: {{ include "ordain.admins" . | quote }}, path: {{ $node }}/tls/admins.crt }
       - secret:
-          name: {{ $pod }}{{ dig "tls" "suffix" "" $secrets }}
+          name: {{ $node }}{{ dig "tls" "suffix" "" $secrets }}
           optional: true
           items:
-            - { key: {{ dig "tls" "ca" "ca.crt" $secrets | quote }}, path: {{ $pod }}/tls/ca.crt }
-            - { key: {{ dig "tls" "certificate" "server.crt" $secrets | quote }}, path: {{ $pod }}/tls/server.crt }
-            - { key: {{ dig "tls" "key" "server.key" $secrets | quote }}, path: {{ $pod }}/tls/server.key }
-      {{- end }}
+            - { key: {{ dig "tls" "ca" "ca.crt" $secrets | quote }}, path: {{ $node }}/tls/ca.crt }
+            - { key: {{ dig "tls" "certificate" "server.crt" $secrets | quote }}, path: {{ $node }}/tls/server.crt }
+            - { key: {{ dig "tls" "key" "server.key" $secrets | quote }}, path: {{ $node }}/tls/server.key }
 {{- with .Values.extraVolumes }}
 {{ toYaml . }}
+{{- end }}
 {{- end }}
 {{- end -}}

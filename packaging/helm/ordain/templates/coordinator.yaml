@@ -3,7 +3,8 @@
 {{- $metadata := dict "name" $name "labels" (include "ordain.labels" . | fromYaml) }}
 {{- $labels := dict "app.kubernetes.io/name" "ordain-coordinator" "app.kubernetes.io/instance" .Release.Name }}
 {{- $manual := eq (.Values.updateStrategy | default "") "OnDelete" }}
-{{ include "ordain.access" (list . $metadata "get" (ternary "" "delete" $manual)) }}
+{{- $deletePods := include "ordain.podRule" (list . "delete" (list "" "-0")) | fromYaml }}
+{{ include "ordain.access" (list . $metadata (ternary list (list $deletePods) $manual)) }}
 ---
 # Replaces outdated pods. It is ready while all pods are current and every channel can spare any one of them.
 apiVersion: apps/v1

@@ -1,17 +1,7 @@
 {{- if .Values.maintenance }}
 {{- $name := .Release.Name }}
 {{- range until (int .Values.nodes) }}
-{{- if not (lookup "v1" "PersistentVolumeClaim" $.Release.Namespace (printf "data-%s-%d" $name .)) }}
----
-# In a new cluster, the StatefulSet has not created the claim yet. The claim must outlive the maintenance.
-apiVersion: v1
-kind: PersistentVolumeClaim
-metadata:
-  name: data-{{ $name }}-{{ . }}
-  labels: {{- include "ordain.selector" $ | nindent 4 }}
-  annotations: { helm.sh/resource-policy: keep, argocd.argoproj.io/sync-options: "Prune=false,Delete=false" }
-spec: {{- include "ordain.claim" $ | nindent 2 }}
-{{- end }}
+{{- $node := printf "%s-%d" $name . }}
 ---
 apiVersion: v1
 kind: Pod
@@ -27,10 +17,7 @@ spec:
   containers:
     - name: orderer
       command: [sleep, infinity]
-      {{- include "ordain.nodeContainer" (list $ (dict "value" (printf "%s-%d" $name .))) | nindent 6 }}
-  volumes:
-    - name: data
-      persistentVolumeClaim: { claimName: data-{{ $name }}-{{ . }} }
-    {{- include "ordain.volumes" $ | nindent 4 }}
+      {{- include "ordain.nodeContainer" (list $ $node) | nindent 6 }}
+  volumes: {{- include "ordain.volumes" (list $ $node) | nindent 4 }}
 {{- end }}
 {{- end }}

@@ -27,7 +27,7 @@ spec:
   publishNotReadyAddresses: true
   selector:
     {{- include "ordain.selector" $ | nindent 4 }}
-    statefulset.kubernetes.io/pod-name: {{ $name }}-{{ . }}
+    ordain/node: {{ $name }}-{{ . }}
   ports:
     - { name: grpc, port: 7050, targetPort: grpc }
     {{- if eq $.Values.service.type "ClusterIP" }}

@@ -112,16 +112,19 @@ impl Coordinate {
     }
 }
 
-/// Fail if a channel needs the pods that a Helm upgrade or rollback would remove.
+/// Fail if a channel needs the pods that a Helm upgrade or rollback would remove, and keep the other pods running.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Example:
-  ordain node prepare-upgrade ordain --nodes 3")]
+  ordain node prepare-upgrade ordain --nodes 3 --running 3")]
 pub(super) struct PrepareUpgrade {
     /// Name of the release.
     release: String,
-    /// Number of pods after the upgrade.
+    /// Number of nodes after the upgrade.
     #[arg(long)]
     nodes: usize,
+    /// Number of nodes that keep running, which is 0 during maintenance.
+    #[arg(long)]
+    running: usize,
 }
 
 impl PrepareUpgrade {
@@ -135,7 +138,15 @@ impl PrepareUpgrade {
                 failure.hint("remove the node from its channels first: ordain config remove-consenter")
             );
         }
-        Ok(())
+        // No StatefulSet will own these pods, so nothing would stop them.
+        let shared = release.shared_pods().await?;
+        if let Some((name, _)) = shared.iter().find(|(_, ordinal)| *ordinal >= self.running) {
+            let failure = Failure::new(format!(
+                "cannot stop {name}: an earlier chart has created this pod"
+            ));
+            return Err(failure.hint("complete the upgrade before you lower nodes or set maintenance"));
+        }
+        release.detach_shared_pods().await
     }
 }
 

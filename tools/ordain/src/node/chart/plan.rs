@@ -25,7 +25,7 @@ pub(super) enum Step<'a> {
 
 pub(super) fn next_step<'a>(pods: &'a [Pod], nodes: &[NodeStatus], small: SmallChannels) -> Step<'a> {
     if pods.is_empty() {
-        return Step::Wait("the StatefulSet is missing or has no replicas".to_owned());
+        return Step::Wait("the StatefulSets are missing or have no replicas".to_owned());
     }
     let obstacle = |pod| first_obstacle(std::slice::from_ref(pod), nodes, small);
     // While a pod is not ready, only such pods are replaced: a faulty template must not spread to the working ones.
