@@ -18,7 +18,7 @@
 //! | [`multichannel`] | `Manager`, channels, and the services that a channel provides to its chain |
 //! | [`cluster`] | messaging with other orderers, and fetching missing blocks |
 //! | [`processor`] | envelope validation before ordering |
-//! | [`cause`], [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`] | shared infrastructure |
+//! | [`cause`], [`codec`], [`tls`], [`telemetry`], [`tasks`], [`metrics`], [`loggers`], [`config`], `in_use` | shared infrastructure |
 //!
 //! Guarantees: acknowledged data is never lost, and one faulty channel never takes the process down.
 //!
@@ -36,6 +36,7 @@ pub mod cluster;
 pub mod codec;
 mod command_line;
 pub mod config;
+mod in_use;
 pub mod loggers;
 pub mod metrics;
 pub mod multichannel;

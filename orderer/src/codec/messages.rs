@@ -8,7 +8,7 @@ use bytes::Bytes;
 use hyper::body::{Body, Frame};
 use tonic::Status;
 
-use super::budget::{MemoryPermit, ReceiveBudget, hold};
+use super::budget::{LARGE_BYTES_MIN, MemoryPermit, ReceiveBudget, hold};
 use super::buffers::{BufferBudget, BufferShare};
 use super::deframe::{Deframed, Deframer, FrameError};
 use crate::metrics::Counter;
@@ -21,7 +21,7 @@ pub struct MessageStream<B> {
     budget: ReceiveBudget,
     /// Whether a large message keeps its memory reservation after it has been received.
     keeps_memory: bool,
-    /// The reservation of the last large message, unless the message keeps it.
+    /// The reservation of the last large message.
     reservation: Option<MemoryPermit>,
     /// Counts the buffered bytes and the current batch.
     buffers: Option<BufferShare>,
@@ -101,6 +101,11 @@ where
         if let Some(buffers) = &mut self.buffers {
             buffers.keep(self.deframer.buffered_bytes());
         }
+    }
+
+    /// Returns the reservation of the last batch, if that was a large message.
+    pub(crate) fn take_reservation(&mut self) -> Option<MemoryPermit> {
+        self.reservation.take()
     }
 
     /// Counts small messages against `budget`, from their first byte until [`release`](Self::release) or the next read.
@@ -248,20 +253,24 @@ where
 
     /// Reserves memory for the next large message, then reads it.
     async fn receive_large(&mut self, bytes: usize) -> Result<Bytes, Status> {
+        // A stream that stalls early then costs no more than with a small message, and takes no place in the queue.
+        while self.keeps_memory && self.deframer.buffered_bytes() < LARGE_BYTES_MIN && !self.ended {
+            std::future::poll_fn(|cx| self.poll_chunk(cx)).await?;
+        }
         let share = self.budget.take(bytes).await?;
         let mut message = Vec::new();
         message
             .try_reserve_exact(bytes)
             .map_err(|error| Status::resource_exhausted(format!("cannot allocate {bytes} bytes: {error}")))?;
-        let mut pace = self.budget.pace();
+        let mut pace = self.budget.pace(bytes);
         loop {
             let is_complete = self.deframer.pull_large(&mut message);
             self.release();
             if is_complete {
+                self.reservation = Some(share.clone());
                 return Ok(if self.keeps_memory {
                     hold(message, share)
                 } else {
-                    self.reservation = Some(share);
                     Bytes::from(message)
                 });
             }
@@ -290,7 +299,6 @@ mod tests {
     use futures::stream::{self, StreamExt as _};
     use http_body_util::StreamBody;
 
-    use super::super::budget::LARGE_BYTES_MIN;
     use super::super::framed;
     use super::*;
 
@@ -408,11 +416,23 @@ mod tests {
     }
 
     #[tokio::test]
+    async fn message_that_stalls_early_reserves_no_memory() {
+        let budget = ReceiveBudget::with_bytes(1);
+        let start = stream::iter([framed(&vec![5; 2 * LARGE_BYTES_MIN]).slice(..1000)]);
+        let frames = start.chain(stream::pending());
+        let body = StreamBody::new(frames.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
+        let mut stalled = MessageStream::new(body, usize::MAX, budget.clone());
+        let mut reading = Box::pin(stalled.next());
+        assert!(reading.as_mut().now_or_never().is_none());
+        assert!(budget.take(1).now_or_never().is_some());
+    }
+
+    #[tokio::test]
     async fn stalled_large_message_yields_memory_to_a_waiter() {
-        let bytes = LARGE_BYTES_MIN + 1;
+        let bytes = 2 * LARGE_BYTES_MIN;
         let capacity = u32::try_from(bytes).unwrap();
         let budget = ReceiveBudget::with_bytes(capacity).with_pace_window(Duration::from_millis(50));
-        let first_frame = stream::iter([framed(&vec![5; bytes]).slice(..1000)]);
+        let first_frame = stream::iter([framed(&vec![5; bytes]).slice(..bytes - 1000)]);
         let stalled = first_frame.chain(stream::pending());
         let stalled = StreamBody::new(stalled.map(|chunk| Ok::<_, Infallible>(Frame::data(chunk))));
         let mut stalled = MessageStream::new(stalled, usize::MAX, budget.clone());

@@ -7,14 +7,11 @@
 //! Each step serves its waiters in order. An update therefore waits for at most one update of each other sender, and a
 //! sender occupies one thread however many channels it has.
 
-use std::collections::HashMap;
-use std::hash::Hash;
-use std::sync::{Arc, Weak};
-
-use parking_lot::Mutex;
 use protos::ChannelId;
 use tokio::sync::{Mutex as Turn, Semaphore};
 use tokio::task::{JoinError, spawn_blocking};
+
+use crate::in_use::InUse;
 
 /// The size of one sender's queue in one channel. A larger update fits only into an empty queue.
 const QUEUE_BYTES: u32 = 16 << 20;
@@ -58,26 +55,6 @@ impl Default for Queue {
             free_bytes: Semaphore::new(QUEUE_BYTES as usize),
             head: Turn::default(),
         }
-    }
-}
-
-/// A map whose values exist only while they are in use.
-struct InUse<K, V>(Mutex<HashMap<K, Weak<V>>>);
-
-impl<K, V> Default for InUse<K, V> {
-    fn default() -> Self {
-        Self(Mutex::default())
-    }
-}
-
-impl<K: Eq + Hash, V: Default> InUse<K, V> {
-    fn get(&self, key: K) -> Arc<V> {
-        let mut values = self.0.lock();
-        values.retain(|_, value| value.strong_count() > 0);
-        let entry = values.entry(key).or_default();
-        let value = entry.upgrade().unwrap_or_default();
-        *entry = Arc::downgrade(&value);
-        value
     }
 }
 

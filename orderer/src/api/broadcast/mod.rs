@@ -82,13 +82,15 @@ impl Broadcast {
         };
         let call = method.begin();
         let trace_parent = TraceParent::from_headers(request.headers());
-        let messages = MessageStream::new(request.into_body(), self.recv_bytes_max, self.budget.clone())
+        let budget = self.budget.for_stream(peer.remote_addr);
+        let messages = MessageStream::new(request.into_body(), self.recv_bytes_max, budget.clone())
             .counting(method.messages_received());
         let stream = stream::Stream {
             service: Arc::clone(self),
             level,
             is_idempotent,
             client: peer.remote_addr,
+            budget,
             trace_parent,
             throttled: self.throttled(peer),
             _running: self.tasks.begin("broadcast stream", ""),

@@ -4,11 +4,13 @@
 //! |---|---|
 //! | `read` | the first stage: reads batches and submits them for validation |
 //! | `respond` | the last stage: responds to each envelope until one is rejected |
+//! | `reclaim` | ends a stream whose waiting large messages delay other streams |
 //! | `idempotent` | the requests and responses of idempotent submission |
 //! | `single` | fast path for the first envelope, since most clients send only one |
 
 mod idempotent;
 mod read;
+mod reclaim;
 mod respond;
 mod single;
 
@@ -23,7 +25,8 @@ use tonic::Status;
 
 use super::{Broadcast, LOGGER};
 use crate::api::throttle::{Client, Throttle};
-use crate::codec::{self, MessageStream, ReplyBody, ReplySink};
+use crate::codec::budget::MemoryPermit;
+use crate::codec::{self, MessageStream, ReceiveBudget, ReplyBody, ReplySink};
 use crate::config::Acknowledge;
 use crate::metrics::Call;
 use crate::multichannel::intake::{CheckError, CheckedBatch, Enqueued, PendingCheck, Refusal};
@@ -42,6 +45,7 @@ pub(super) struct Stream {
     pub(super) level: Acknowledge,
     pub(super) is_idempotent: bool,
     pub(super) client: SocketAddr,
+    pub(super) budget: ReceiveBudget,
     pub(super) trace_parent: Option<TraceParent>,
     /// `None` if the client is not rate-limited.
     pub(super) throttled: Option<ThrottledClient>,
@@ -60,6 +64,8 @@ enum ReaderOutput {
     Batch {
         check: PendingCheck<CheckedBatch>,
         permit: Arc<OwnedSemaphorePermit>,
+        /// The reservation of a large message.
+        memory: Option<MemoryPermit>,
     },
     End(Status),
 }
@@ -121,11 +127,18 @@ impl Stream {
             // Cannot fail: the receiver is still in scope.
             let _ = response_sender.send(first);
         }
+        // Bounded by the budget for large messages.
+        let (large_sender, large) = mpsc::unbounded_channel();
         let work = async {
-            tokio::join!(
-                self.read(messages, batch_sender),
-                self.enqueue(batches, response_sender)
-            );
+            let responses = response_sender;
+            let read = self.read(messages, batch_sender, large_sender);
+            let stages = futures::future::join(read, self.enqueue(batches, &responses));
+            // Each admitted envelope is reported immediately, so cancelling the stages skips no response.
+            tokio::select! {
+                biased;
+                _ = stages => {}
+                refusal = self.reclaim(large) => drop(responses.send(ResponseItem::Refused(refusal))),
+            }
         };
         let response = self.send_responses(responses, &sink);
         tokio::pin!(response);
@@ -144,19 +157,26 @@ impl Stream {
     async fn enqueue(
         &self,
         mut batches: mpsc::Receiver<ReaderOutput>,
-        responses: mpsc::UnboundedSender<ResponseItem>,
+        responses: &mpsc::UnboundedSender<ResponseItem>,
     ) {
         while let Some(read) = batches.recv().await {
             // Sending fails when the client has disconnected.
             let last = match read {
-                ReaderOutput::Batch { check, permit } => match check.result().await {
+                ReaderOutput::Batch {
+                    check,
+                    permit,
+                    memory,
+                } => match check.result().await {
                     Ok(batch) => {
                         let report = |result| {
                             responses
                                 .send(ResponseItem::new(result, Some(Arc::clone(&permit))))
                                 .is_ok()
                         };
-                        if self.service.intake.enqueue(batch, self.level, report).await {
+                        let continues = self.service.intake.enqueue(batch, self.level, report).await;
+                        // The chain has its own limit.
+                        memory.inspect(MemoryPermit::release);
+                        if continues {
                             continue;
                         }
                         return;

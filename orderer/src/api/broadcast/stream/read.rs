@@ -7,13 +7,15 @@ use hyper::body::Body;
 use prost::Message as _;
 use protos::idempotent::IdempotentRequest;
 use tokio::sync::{OwnedSemaphorePermit, Semaphore, mpsc, watch};
+use tokio::time::Instant;
 use tonic::Status;
 
+use super::reclaim::LargeMessage;
 use super::{ReaderOutput, Stream, ThrottledClient};
 use crate::api::broadcast::reply;
 use crate::api::throttle;
 use crate::codec::MessageStream;
-use crate::codec::budget::LARGE_BYTES_MIN;
+use crate::codec::budget::{LARGE_BYTES_MIN, MemoryPermit};
 use crate::tasks;
 
 /// Maximum number of messages validated together. It is large enough for batch verification and small enough to spread
@@ -26,15 +28,19 @@ const BATCH_BYTES_MAX: usize = 1 << 20;
 const STREAM_UNITS: usize = 16 * 1024;
 /// A message costs one unit, plus one for every full `UNIT_BYTES` of its length.
 const UNIT_BYTES: usize = 1024;
-/// Maximum cost of one batch. Large messages cost no more, since the process-wide budget bounds them.
+/// Maximum cost of one batch. Large messages cost no more, since the process-wide budget and then their chain bound them.
 const BATCH_UNITS: u32 = 128 + (1 << 10) + (256 << 10 >> 10);
 const _: () =
     assert!(BATCH_UNITS as usize == BATCH_COUNT_MAX + (BATCH_BYTES_MAX + LARGE_BYTES_MIN) / UNIT_BYTES);
 
 impl Stream {
     /// Reads until the client half-closes or the node stops.
-    pub(super) async fn read<B>(&self, mut messages: MessageStream<B>, next: mpsc::Sender<ReaderOutput>)
-    where
+    pub(super) async fn read<B>(
+        &self,
+        mut messages: MessageStream<B>,
+        next: mpsc::Sender<ReaderOutput>,
+        large: mpsc::UnboundedSender<LargeMessage>,
+    ) where
         B: Body<Data = Bytes> + Unpin,
         B::Error: std::fmt::Display,
     {
@@ -53,8 +59,13 @@ impl Stream {
                 () = tasks::stop_requested(&mut stopping) => Err(super::stopping()),
             };
             let half_closed = batch.is_empty() && read.is_ok();
+            let reservation = messages.take_reservation();
+            if let Some(memory) = reservation.clone() {
+                let received_at = Instant::now();
+                let _ = large.send(LargeMessage { memory, received_at }); // the receiver outlives this stage
+            }
             self.pace(batch.len(), &mut stopping).await;
-            if !batch.is_empty() && !self.check(batch, permit, &next).await {
+            if !batch.is_empty() && !self.check(batch, permit, reservation, &next).await {
                 return;
             }
             let end = match read {
@@ -92,6 +103,7 @@ impl Stream {
         &self,
         mut batch: Vec<Bytes>,
         mut permit: OwnedSemaphorePermit,
+        memory: Option<MemoryPermit>,
         next: &mpsc::Sender<ReaderOutput>,
     ) -> bool {
         self.trace_batch(&batch);
@@ -99,7 +111,13 @@ impl Stream {
         drop(permit.split(permit.num_permits().saturating_sub(units(&batch))));
         let check = self.service.intake.check(batch, self.trace_parent).await;
         let permit = Arc::new(permit);
-        next.send(ReaderOutput::Batch { check, permit }).await.is_ok()
+        next.send(ReaderOutput::Batch {
+            check,
+            permit,
+            memory,
+        })
+        .await
+        .is_ok()
     }
 
     /// Writes a batch to files, if that is enabled.

@@ -1,3 +1,4 @@
+mod large;
 mod single;
 
 use std::convert::Infallible;
