@@ -230,7 +230,9 @@ impl FakeOrderer {
                     "/orderer.AtomicBroadcast/Deliver" | "/protos.Deliver/Deliver" => {
                         grpc.streaming(Deliver(orderer), request).await
                     }
-                    "/ordain.Proofs/SignStatement" => Status::unimplemented("as in Fabric").into_http(),
+                    "/ordain.Proofs/SignStatement" | "/grpc.health.v1.Health/Check" => {
+                        Status::unimplemented("as in Fabric").into_http()
+                    }
                     path => panic!("no method {path}"),
                 };
                 Ok::<_, std::convert::Infallible>(response)

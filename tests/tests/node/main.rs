@@ -16,6 +16,7 @@
 //! | `verdicts` | commands and intake agree on generated updates and plans |
 //! | `migrate_to_raft` | a solo channel that migrates to Raft and adds a node |
 //! | `bench_cli` | `ordain bench` against a real node: two channels, Ctrl-C, a node crash |
+//! | `broadcast_cli` | the acknowledgement levels and the window of `ordain broadcast` |
 //! | `console` | `ordain console` and `ordain find` over three nodes, whose leader is killed |
 //! | `doctor` | `ordain doctor` and `orderer doctor` with faulty setups |
 //! | `foreign_text` | control characters in other members' envelopes and config updates |
@@ -34,6 +35,7 @@
 
 mod bench_cli;
 mod bft;
+mod broadcast_cli;
 mod config_edits;
 mod config_updates;
 mod console;

@@ -330,7 +330,7 @@ async fn broadcast_refuses_a_saved_transaction_in_every_mode() {
     network.serve(&network.raft.blocks, &network.raft.blocks);
     let row = network.folder.path().join("row.tx");
     fs::write(&row, SAVED).unwrap();
-    for mode in ["", "--in-flight 1 --acknowledge committed"] {
+    for mode in ["", "--in-flight 1"] {
         for input in ["row.tx", "--raw row.tx", ""] {
             let output = Command::new(env!("CARGO_BIN_EXE_ordain"))
                 .current_dir(network.folder.path())
@@ -383,7 +383,7 @@ async fn raw_broadcast_refuses_config_envelopes_in_every_mode() {
     let others = [HeaderType::Config, HeaderType::OrdererTransaction].map(envelope);
     for content in [update, with_height].into_iter().chain(others) {
         fs::write(folder.join("update.pb"), &content).unwrap();
-        for mode in ["", "--in-flight 1 --acknowledge committed"] {
+        for mode in ["", "--in-flight 1"] {
             for input in ["update.pb", "data.pb update.pb", "/dev/stdin"] {
                 let (pipe, mut writer) = std::io::pipe().unwrap();
                 writer.write_all(&content).unwrap();
@@ -400,7 +400,8 @@ async fn raw_broadcast_refuses_config_envelopes_in_every_mode() {
             }
         }
     }
-    assert_eq!(succeed(folder, "broadcast --raw data.pb").trim(), "data.pb");
+    let printed = succeed(folder, "broadcast --acknowledge accepted --raw data.pb");
+    assert_eq!(printed.trim(), "data.pb");
 }
 
 #[tokio::test(flavor = "multi_thread")]
@@ -469,13 +470,32 @@ async fn broadcast_waits_for_busy_nodes_and_orders_once() {
     }
     let folder = network.folder.path();
     fs::write(folder.join("data"), "invoice 17").unwrap();
-    let printed = succeed(folder, "broadcast -c connection.json data data");
+    let printed = succeed(folder, "broadcast --acknowledge accepted data data");
     assert_eq!(printed.lines().count(), 2);
     let received = network
         .orderers
         .iter()
         .map(|orderer| orderer.blocks_of(SignedChain::CHANNEL).len() - 1);
     assert_eq!(received.sum::<usize>(), 2);
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn broadcast_to_fabric_reports_only_envelopes_in_signed_blocks() {
+    let loses = Faults {
+        lose: Some(0),
+        ..Faults::default()
+    };
+    let network = Network::with_faults(&[loses; 4]).await;
+    network.serve(&network.raft.blocks, &network.raft.blocks);
+    let folder = network.folder.path().to_owned();
+    fs::write(folder.join("data.pb"), envelope(HeaderType::Message)).unwrap();
+    let failed = ordain(&folder, "broadcast --timeout 1s --raw data.pb");
+    let errors = stderr(&failed);
+    assert!(
+        errors.contains("data.pb was acknowledged, but was not found"),
+        "{errors}"
+    );
+    assert_eq!((failed.status.code(), failed.stdout.len()), (Some(1), 0));
 }
 
 #[tokio::test(flavor = "multi_thread")]

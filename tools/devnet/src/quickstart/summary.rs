@@ -174,7 +174,7 @@ impl Summary {
             f,
             "
   # submit your own data and read it back
-  echo hello | {ordain} broadcast -c {file} --acknowledge committed
+  echo hello | {ordain} broadcast -c {file}
   {ordain} deliver -c {file} --from newest
 
   # show channel information
@@ -384,7 +384,7 @@ mod tests {
             "1,011 blocks",
             "127.0.0.1:1 (gRPC over TLS)",
             "127.0.0.1:2 (REST over mutual TLS)",
-            "echo hello | ordain broadcast -c 'my network/connection.json' --acknowledge committed\n",
+            "echo hello | ordain broadcast -c 'my network/connection.json'\n",
             "ordain console -c 'my network/connection.json'",
         ] {
             assert!(text.contains(part), "{part} is not in:\n{text}");

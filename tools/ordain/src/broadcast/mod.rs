@@ -1,5 +1,6 @@
 //! `ordain broadcast`
 
+mod confirmation;
 mod one_by_one;
 mod peers;
 mod report;
@@ -33,20 +34,23 @@ use stream::Stream;
 const MAY_BE_ORDERED: &str = "the unanswered envelopes may or may not be ordered, now or later, so sending their data again \
      can repeat it; ordain find shows those that are in a block, and ordain status whether the nodes are healthy";
 
+/// The default window at level `committed`, which must fill a block. A node reads no more envelopes ahead on one stream.
+const COMMITTED_IN_FLIGHT: usize = 16_384;
+
 /// Submit data to a channel.
 ///
 /// Each line of standard input, or each file if files are specified, is sent as one signed envelope. The transaction id
-/// of each acknowledged envelope is printed on a separate line. The command stops at the first rejected envelope and
-/// prints the reason. It continues with the next node if one cannot accept envelopes, and waits for maintenance mode
-/// to end. It does not resend an envelope that may have been accepted, except with --in-flight 1 --acknowledge
-/// committed: it then retries after any failure, and the nodes order each envelope once, in the order of the input.
+/// of each envelope is printed on a separate line once it is committed. Fabric's orderers do not report that, so the
+/// command then reads the blocks. It stops at the first rejected envelope and prints the reason. It continues with the
+/// next node if one cannot accept envelopes, and waits for maintenance mode to end. It does not resend an envelope that
+/// may have been accepted, except with --in-flight 1 at level committed: it then retries after any failure, and the
+/// nodes order each envelope once, in the order of the input.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   echo hello | ordain broadcast -c ordain-quickstart/connection.json
-  ordain broadcast -c connection.json --acknowledge committed report.pdf
-  seq 1000 | ordain broadcast -c connection.json --in-flight 100
-  seq 10 | ordain broadcast -c connection.json --in-flight 1 \\
-      --acknowledge committed --position")]
+  ordain broadcast -c connection.json report.pdf
+  seq 1000 | ordain broadcast -c connection.json --acknowledge accepted
+  seq 10 | ordain broadcast -c connection.json --in-flight 1 --position")]
 pub(super) struct Args {
     /// Files to submit, each as one envelope. If no files are specified, each line of standard input is submitted.
     files: Vec<PathBuf>,
@@ -54,12 +58,13 @@ pub(super) struct Args {
     /// updates are refused; use ordain config submit.
     #[arg(long, requires = "files")]
     raw: bool,
-    /// When to acknowledge an envelope [default: the node's setting].
-    #[arg(long, value_enum)]
-    acknowledge: Option<AcknowledgeArg>,
-    /// Maximum number of in-flight envelopes.
-    #[arg(long, value_name = "N", default_value = "128")]
-    in_flight: NonZeroUsize,
+    /// When to acknowledge an envelope.
+    #[arg(long, value_enum, default_value = "committed")]
+    acknowledge: AcknowledgeArg,
+    /// Maximum number of in-flight envelopes. With fewer than fit into a block, every block waits for the batch timeout
+    /// [default: 16384, or 128 at level accepted].
+    #[arg(long, value_name = "N")]
+    in_flight: Option<NonZeroUsize>,
     /// How long to wait for the next outstanding response, such as 10s [default: no limit, or 3m if the command retries].
     #[arg(long, value_name = "DURATION", value_parser = duration)]
     timeout: Option<Duration>,
@@ -67,7 +72,7 @@ pub(super) struct Args {
     /// --raw).
     #[arg(long)]
     json: bool,
-    /// Also print each envelope's block number and its index in that block. Implies --acknowledge committed. Needs read
+    /// Also print each envelope's block number and its index in that block. Needs level committed, and read
     /// access, except with --in-flight 1.
     #[arg(long)]
     position: bool,
@@ -101,17 +106,21 @@ struct Input {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        let mut acknowledge = self.acknowledge.map(Acknowledge::from);
-        if self.position && *acknowledge.get_or_insert(Acknowledge::Committed) != Acknowledge::Committed {
+        let acknowledge = Acknowledge::from(self.acknowledge);
+        if self.position && acknowledge != Acknowledge::Committed {
             return Err(Failure::usage("--position needs --acknowledge committed"));
         }
         if self.raw {
             let files = self.files.clone();
             spawn_blocking(move || check_regular_files(&files)).await??;
         }
+        let window = match acknowledge {
+            Acknowledge::Accepted => BroadcastOptions::default().in_flight_max,
+            Acknowledge::Committed => COMMITTED_IN_FLIGHT,
+        };
         let options = BroadcastOptions {
-            acknowledge,
-            in_flight_max: self.in_flight.get(),
+            acknowledge: Some(acknowledge),
+            in_flight_max: self.in_flight.map_or(window, NonZeroUsize::get),
         };
         let report = Report::new(self.json, self.position);
         let (inputs, queue) = mpsc::channel(1);

@@ -12,6 +12,7 @@ use sdk::broadcast::{
 use sdk::connection::Target;
 use sdk::envelope::EnvelopeSigner;
 
+use super::confirmation::{Confirmation, Recipient};
 use crate::Failure;
 use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targets};
 
@@ -19,6 +20,8 @@ use crate::connect::{NOTICE_DELAY, Wait, connect_to_write, lenient_client, targe
 const WAIT_TIMEOUT: Duration = Duration::from_secs(20);
 /// Opening a stream takes several requests, and must outlast a silent node even with a short `--timeout`.
 const OPEN_TIMEOUT_MIN: Duration = Duration::from_secs(30);
+/// How long to wait for the health service of nodes that have just acknowledged an envelope.
+const SECOND_CHECK_TIMEOUT: Duration = Duration::from_secs(10);
 const RETRY_DELAY: Duration = Duration::from_millis(500);
 
 /// An open stream.
@@ -30,6 +33,24 @@ pub(super) struct Link {
     pub(super) kind: HeaderType,
     pub(super) sender: BroadcastSender,
     pub(super) responses: BroadcastAnswers,
+    pub(super) confirmation: Confirmation,
+    recipients: Vec<Recipient>,
+}
+
+impl Link {
+    /// Returns whether the nodes' SUCCESS can be used. Nodes that were unreachable at first have just responded, so they
+    /// are asked again. If one is Fabric's, it is too late to start reading the blocks.
+    pub(super) async fn is_success_usable(&mut self) -> bool {
+        if let Confirmation::Undecided { .. } = self.confirmation {
+            match Confirmation::for_commit(&self.recipients, SECOND_CHECK_TIMEOUT).await {
+                Confirmation::Block | Confirmation::Undecided { ordain_nodes: 0 } => return false,
+                Confirmation::Response | Confirmation::Undecided { .. } => {
+                    self.confirmation = Confirmation::Response
+                }
+            }
+        }
+        true
+    }
 }
 
 pub(super) struct Route {
@@ -71,7 +92,7 @@ impl Route {
     pub(super) async fn open(&mut self) -> Result<Link, Failure> {
         let mut kind = HeaderType::Message;
         if !self.is_crash_tolerant
-            && let Some((sender, responses)) = self.open_group().await?
+            && let Some(stream) = self.open_group().await?
         {
             kind = HeaderType::EndorserTransaction;
             if self.targets.len() > 1 || self.options.acknowledge == Some(Acknowledge::Committed) {
@@ -81,25 +102,39 @@ impl Route {
                     .map(|target| target.address.to_string())
                     .collect();
                 let name = format!("a quorum of {}", names.join(", "));
-                return Ok(Link {
-                    name,
-                    kind,
-                    sender,
-                    responses,
-                });
+                let members = self.targets.iter().cloned().map(Recipient::Member).collect();
+                return Ok(self.link(name, kind, stream, members).await);
             }
         }
         let untried = self.targets.len() - self.rejections;
         let (index, connection) = connect_to_write(&self.targets[..untried], &self.signer).await?;
         self.targets[..untried].rotate_left(index);
         let name = self.targets[0].address.to_string();
-        let (sender, responses) = broadcast::open(&connection, self.options);
-        Ok(Link {
+        let stream = broadcast::open(&connection, self.options);
+        Ok(self
+            .link(name, kind, stream, vec![Recipient::Connected(connection)])
+            .await)
+    }
+
+    async fn link(
+        &self,
+        name: String,
+        kind: HeaderType,
+        (sender, responses): (BroadcastSender, BroadcastAnswers),
+        recipients: Vec<Recipient>,
+    ) -> Link {
+        let confirmation = match self.options.acknowledge {
+            Some(Acknowledge::Committed) => Confirmation::for_commit(&recipients, NOTICE_DELAY).await,
+            Some(Acknowledge::Accepted) | None => Confirmation::Response,
+        };
+        Link {
             name,
             kind,
             sender,
             responses,
-        })
+            confirmation,
+            recipients,
+        }
     }
 
     async fn open_group(&mut self) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Failure> {
@@ -128,9 +163,13 @@ impl Route {
     pub(super) async fn watch(&self) -> Result<sdk::broadcast::Watch, Failure> {
         let client = lenient_client(&self.file)?;
         let opening = Box::pin(client.watch());
-        Ok(Wait::default()
-            .until("the blocks that --position needs", opening)
-            .await??)
+        let mut wait = Wait::at_most(self.timeout.map(|timeout| timeout.max(OPEN_TIMEOUT_MIN)));
+        wait.until("the channel's new blocks", opening).await?.map_err(|error| {
+            Failure::new(format!("cannot read the blocks that would confirm the envelopes: {error}")).hint(
+                "--position needs read access, and so does a commit on Fabric's orderers, which respond earlier; \
+                 --acknowledge accepted needs none",
+            )
+        })
     }
 
     pub(super) fn succeeded(&mut self) {

@@ -384,7 +384,7 @@ fn next_steps(folder: &Path, spec: &NetworkSpec, has_system: bool) -> String {
 In another terminal, {action} the channel and try it out:
   cd {shown}
   ordain channel {command}
-  echo hello | ordain broadcast --acknowledge committed
+  echo hello | ordain broadcast
   ordain deliver
 "
     );
