@@ -220,8 +220,7 @@ pub enum ChainFailure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainStatus {
     pub phase: Phase,
-    /// Number of accepted submissions dropped since the start because a later config invalidated them. Clients at level
-    /// `accepted` received SUCCESS for them (`docs/spec/behaviour.md` §1.5).
+    /// Number of acknowledged envelopes that were lost since the start (`docs/spec/behaviour.md` §1.5).
     pub dropped: u64,
     /// This member's view of the cluster; `None` for consensus types without a cluster.
     pub cluster: Option<ClusterStatus>,

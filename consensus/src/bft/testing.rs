@@ -48,6 +48,41 @@ impl Revalidate for TestKeys {
     }
 }
 
+/// Like [`TestKeys`], but revalidation fails for normal envelopes.
+pub(super) struct RejectingKeys {
+    pub(super) id: u64,
+    pub(super) is_in_maintenance: bool,
+}
+
+impl Keys for RejectingKeys {
+    fn sign(&self, message: &[u8]) -> Bytes {
+        TestKeys(self.id).sign(message)
+    }
+
+    fn verify(&self, signer: &MemberIdentity, message: &[u8], signature: &[u8]) -> bool {
+        TestKeys(self.id).verify(signer, message, signature)
+    }
+}
+
+impl Revalidate for RejectingKeys {
+    fn config_seq(&self) -> ConfigSeq {
+        ConfigSeq(0)
+    }
+
+    fn revalidate_normal(&self, _: &Envelope) -> Result<(), RevalidateError> {
+        let reason = "rejected".to_owned();
+        Err(RevalidateError { reason })
+    }
+
+    fn revalidate_config(&self, envelope: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {
+        Ok(envelope.clone())
+    }
+
+    fn postpones(&self, _: &Envelope, _: crate::SubmissionKind) -> bool {
+        self.is_in_maintenance
+    }
+}
+
 /// Verifies like [`TestKeys`], but fails to sign.
 pub(super) struct FailingHsm;
 

@@ -18,6 +18,8 @@ use crate::consenter::{HandleChainError, Members};
 use crate::driver::mailbox::{Closed, Mailbox, MailboxItem, MailboxReceiver, mailbox};
 use crate::lifecycle::{DriverExit, Lifecycle, panic_text, panicked};
 use crate::meter::{BftState, ChainLoad};
+use crate::saving::Exits;
+use crate::support::ConsenterSupport;
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
 
@@ -73,8 +75,8 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 pub(crate) struct SharedState<P> {
     pub(crate) protocol: P,
     pub(crate) lifecycle: Lifecycle,
-    /// Submissions dropped since the start.
-    pub(crate) dropped: AtomicU64,
+    /// Saved envelopes that were lost since the start.
+    dropped: AtomicU64,
     /// See [`Saver::is_overdue`](crate::saving::Saver::is_overdue).
     pub(crate) is_save_overdue: Arc<AtomicBool>,
     must_transfer_leadership: AtomicBool,
@@ -93,6 +95,13 @@ impl<P> SharedState<P> {
     /// Returns whether [`Chain::transfer_leadership`] was called since the last check.
     pub(crate) fn take_transfer_request(&self) -> bool {
         self.must_transfer_leadership.swap(false, Ordering::Relaxed)
+    }
+
+    pub(crate) fn report(&self, exits: Exits, support: &dyn ConsenterSupport) {
+        if !exits.losses().is_empty() {
+            let count = exits.report(support.channel_id(), &*support.meter());
+            self.dropped.fetch_add(count, Ordering::Relaxed);
+        }
     }
 
     pub(crate) fn publish(&self, cluster: ClusterStatus, members: Members, load: ChainLoad) {

@@ -80,7 +80,8 @@ struct NeededSave {
 #[derive(Debug)]
 struct OpenSave {
     through: Option<TicketId>,
-    age: Duration,
+    /// `None` until the first tick, which may come immediately after the start.
+    age: Option<Duration>,
 }
 
 impl Saver {
@@ -104,13 +105,15 @@ impl Saver {
     pub fn tick(&mut self, interval: Duration) {
         self.has_ticked = true;
         if let Some(open) = &mut self.open {
-            open.age += interval;
+            open.age = Some(open.age.map_or(Duration::ZERO, |age| age + interval));
         }
     }
 
     /// Whether the disk is too slow to accept further envelopes.
     pub fn is_overdue(&self) -> bool {
-        self.open.as_ref().is_some_and(|open| open.age > SAVE_TIMEOUT)
+        self.open
+            .as_ref()
+            .is_some_and(|open| open.age >= Some(SAVE_TIMEOUT))
     }
 
     pub fn is_writing(&self) -> bool {
@@ -141,8 +144,7 @@ impl Saver {
         let Some(save) = self.next_save(searched, core) else {
             return through.map(SaveAction::Acknowledge);
         };
-        let age = Duration::ZERO;
-        self.open = Some(OpenSave { through, age });
+        self.open = Some(OpenSave { through, age: None });
         Some(SaveAction::Write(Box::new(save)))
     }
 

@@ -117,6 +117,16 @@ fn save_is_overdue_after_two_seconds_until_it_ends() {
 }
 
 #[test]
+fn long_tick_does_not_make_a_new_save_overdue() {
+    let mut saver = Saver::new(&SavedEnvelopes::default());
+    written(saver.save(&Core::with(&["a"])));
+    saver.tick(2 * SAVE_TIMEOUT);
+    assert!(!saver.is_overdue());
+    saver.tick(2 * SAVE_TIMEOUT);
+    assert!(saver.is_overdue());
+}
+
+#[test]
 fn old_envelope_does_not_keep_all_later_saves() {
     let (mut saver, mut core) = (Saver::new(&SavedEnvelopes::default()), Core::with(&["old"]));
     let large = normal("large", 1 << 20, 0);

@@ -189,12 +189,12 @@ impl Driver {
             }
             Action::ResolveOne {
                 ticket,
-                outcome: outcome @ Err(TicketError::Dropped { .. }),
+                outcome: Err(TicketError::Dropped { reason }),
             } => {
-                // The client may already have received SUCCESS, so this log line is the only record.
-                let dropped = self.shared.dropped.fetch_add(1, Ordering::Relaxed) + 1;
-                tracing::warn!(channel = %self.support.channel_id(), dropped, ?outcome, "submission dropped");
-                self.unwritten.dropped(ticket);
+                tracing::warn!(channel = %self.support.channel_id(), reason, "submission dropped");
+                let exits = self.unwritten.reject(ticket, &reason);
+                self.shared.report(exits, &*self.support);
+                let outcome = Err(TicketError::Dropped { reason });
                 self.backlog.open.resolve_one(ticket, &outcome);
             }
             Action::ResolveOne { ticket, outcome } => self.backlog.open.resolve_one(ticket, &outcome),

@@ -5,7 +5,7 @@ use std::collections::VecDeque;
 use protos::{BlockNumber, Envelope};
 
 use crate::chain::{Submission, SubmissionKind};
-use crate::saving::Unordered;
+use crate::saving::{Exit, Exits, Unordered};
 use crate::ticket::{Outcome, TicketId};
 use crate::wal::SavedEnvelope;
 
@@ -16,6 +16,8 @@ pub(super) struct Unwritten {
     /// The newest submission that needs a save. Earlier plain envelopes are saved with it, so that a restore does not take
     /// the block of an identical one for its block.
     newest_saved: TicketId,
+    /// The newest submission of an earlier run.
+    newest_restored: TicketId,
     /// The newest durable block. `None` after a failed write.
     written: Option<BlockNumber>,
 }
@@ -26,6 +28,7 @@ impl Unwritten {
         Self {
             submissions: (1..).map(TicketId).zip(restored.iter().cloned()).collect(),
             newest_saved: TicketId(restored.len() as u64),
+            newest_restored: TicketId(restored.len() as u64),
             written,
             ledger_id,
         }
@@ -57,13 +60,17 @@ impl Unwritten {
         {}
     }
 
-    pub(super) fn dropped(&mut self, ticket: TicketId) {
+    /// Only a restored submission is lost. The core rejects any other before it can be saved, and its client gets an error.
+    pub(super) fn reject(&mut self, ticket: TicketId, reason: &str) -> Exits {
         if let Ok(index) = self
             .submissions
             .binary_search_by_key(&ticket, |(ticket, _)| *ticket)
         {
             self.submissions.remove(index);
         }
+        let (mut exits, is_saved) = (Exits::default(), ticket <= self.newest_restored);
+        exits.leave(is_saved.into(), &Exit::Rejected(reason.to_owned()));
+        exits
     }
 }
 

@@ -10,6 +10,7 @@ use super::handover::HandoverStep;
 use super::in_flight::InFlight;
 use super::ledger::DeliverError;
 use super::new_view::own_view_data;
+use super::restore::Restore;
 use super::shutdown::RunState;
 use super::step::Step;
 use super::{Action, BftCore, Notice};
@@ -24,7 +25,7 @@ impl BftCore {
         }
         let state = self.snapshot();
         self.forward_requests(ctx);
-        let has_requests = self.pool.queue().has_pending_from(state.own) || self.pool.restored() > 0;
+        let has_requests = self.pool.queue().has_pending_from(state.own) || self.pool.undecided() > 0;
         // The others may need this member's votes for the proposal in flight.
         let is_busy =
             self.ledger.is_writing() || self.round.accepted().is_some() || self.verifier.is_pending();
@@ -108,7 +109,7 @@ impl BftCore {
         self.leave_view(ctx)
             || self.advance_agreement(ctx)
             || self.advance_handover(ctx)
-            || self.admit_restored(ctx)
+            || self.review_saved(ctx)
             || self.propose(ctx)
             || self.log.is_initialized() && !self.ledger.is_writing() && self.sync.start_if_due(ctx)
     }
@@ -141,12 +142,22 @@ impl BftCore {
         false
     }
 
-    fn admit_restored(&mut self, ctx: &mut Step<'_>) -> bool {
-        if self.sync.finished() == 0 || self.sync.is_fetching() {
+    /// A member that is catching up decides nothing on a config that it only replays.
+    fn review_saved(&mut self, ctx: &mut Step<'_>) -> bool {
+        let waiting = self.pool.undecided();
+        if waiting == 0 {
             return false;
         }
-        let admitted = self.pool.admit_restored(&self.members, ctx);
-        admitted.map(|ids| self.forwarder.enqueue(ids)).is_some()
+        let has_caught_up = self.lag.has_caught_up(&self.members);
+        if self.restore.advance(has_caught_up, &mut self.sync) {
+            ctx.notice(Notice::Restored { waiting });
+        }
+        if self.restore != Restore::Done || !self.is_current() {
+            return false;
+        }
+        let admitted = self.pool.review(&self.members, ctx);
+        self.forwarder.enqueue(admitted);
+        true
     }
 
     fn propose(&mut self, ctx: &mut Step<'_>) -> bool {

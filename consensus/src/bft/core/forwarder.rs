@@ -20,6 +20,7 @@ use super::step::{Snapshot, Step, ticks};
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
 use crate::bft::request::{Request, RequestId};
+use crate::saving::Exit;
 use crate::transport::{ClusterMessage, MessageKind};
 
 /// Time for which a request is held back. This is longer than a request waits in an overloaded leader's
@@ -53,6 +54,8 @@ pub(super) struct Timeouts {
     pub(super) grace: u64,
     /// The oldest request is overdue immediately.
     pub(super) is_leader_slow: bool,
+    /// Another member leads, and could have ordered a request in this tick.
+    pub(super) is_leader_working: bool,
 }
 
 impl Forwarder {
@@ -179,7 +182,7 @@ impl Forwarder {
         config: &BftConfig,
         ctx: &mut Step<'_>,
     ) {
-        let remove_ticks = timeouts.complain.saturating_add(ticks(config.remove_timeout));
+        let remove_ticks = ticks(config.remove_timeout);
         let (mut first_overdue, mut expired) = (None, Vec::new());
         (self.has_overdue, self.longest_wait) = (false, 0);
         for (request, origin, timer) in pool.timers() {
@@ -188,7 +191,15 @@ impl Forwarder {
                 timer.grace = timer.grace.max(timeouts.grace);
             }
             let waited = (ctx.now - timer.since).saturating_sub(timer.grace);
-            if waited >= remove_ticks {
+            let is_refused = timeouts.is_leader_working && timer.first_forwarded_at.is_some();
+            timer.refused_ticks += u64::from(is_refused && timer.is_overdue);
+            // A saved request outlasts every outage.
+            let is_expired = if request.submission.needs_save {
+                timer.refused_ticks >= remove_ticks
+            } else {
+                waited >= timeouts.complain.saturating_add(remove_ticks)
+            };
+            if is_expired {
                 expired.push(request.id);
                 continue;
             }
@@ -202,7 +213,8 @@ impl Forwarder {
             }
         }
         ctx.counts.expired += expired.len() as u64;
-        pool.give_up(&expired, "timed out waiting for the envelopes to be ordered", ctx);
+        let reason = "timed out waiting for the envelopes to be ordered";
+        pool.give_up(&expired, Exit::Refused, reason, ctx);
         if let Some(request) = first_overdue.filter(|_| !state.is_leader()) {
             let leader = state.leader;
             ctx.notice(Notice::RequestTimedOut { request, leader });

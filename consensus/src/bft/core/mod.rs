@@ -53,6 +53,7 @@ mod pool;
 mod queue;
 mod quota;
 mod receive;
+mod restore;
 mod round;
 mod shutdown;
 mod silence;
@@ -81,6 +82,7 @@ use crate::bft::reach::LogReach;
 use crate::block_source::MAYBE_PRUNED;
 use crate::chain::Ended;
 use crate::meter::BftCounts;
+use crate::saving::Exits;
 use crate::support::Keys;
 use batcher::Batcher;
 use failover::Failover;
@@ -96,6 +98,7 @@ use new_view::NewViewExchange;
 use pace::Pace;
 use pool::Pool;
 use queue::Share;
+use restore::Restore;
 use round::Round;
 use shutdown::Shutdown;
 use silence::Silence;
@@ -115,6 +118,7 @@ pub struct BftCore {
     ledger: Ledger,
     log: Log,
     pool: Pool,
+    restore: Restore,
     forwarder: Forwarder,
     batcher: Batcher,
     verifier: Verifier,
@@ -155,6 +159,11 @@ impl BftCore {
             ledger,
             log: Log::new(start.next_record, start.may_have_forgotten, reach, replay.decided),
             pool: Pool::new(start.history),
+            restore: if start.waiting.is_empty() {
+                Restore::Done
+            } else {
+                Restore::AwaitingQuorum
+            },
             forwarder: Forwarder::default(),
             batcher: Batcher::new(start.batch_interval_max),
             verifier: Verifier::default(),
@@ -177,7 +186,7 @@ impl BftCore {
         };
         let mut actions = Vec::new();
         core.run(keys, &mut actions, |core, ctx| {
-            core.pool.restore(start.waiting);
+            core.pool.restore(start.waiting, core.members.own());
             if core.members.is_evicted() {
                 core.shutdown.end(Ended::NotMember, ctx);
             } else {
@@ -193,6 +202,11 @@ impl BftCore {
             self.now += u64::from(matches!(event, Event::Tick));
             self.run(keys, actions, |core, ctx| core.handle(event, ctx));
         }
+    }
+
+    /// Returns the saved envelopes that have left this member since the last call.
+    pub fn take_exits(&mut self) -> Exits {
+        std::mem::take(&mut self.pool.exits)
     }
 
     fn run(
@@ -222,11 +236,7 @@ impl BftCore {
             self.log.initialize(state, ctx);
         }
         self.round.prune_decided(state.decided);
-        if self.members.config().syncs_on_start
-            || state.is_missing_blocks
-            || state.is_silent
-            || self.pool.restored() > 0
-        {
+        if self.members.config().syncs_on_start || state.is_missing_blocks || state.is_silent {
             self.sync.schedule();
         }
         if state.is_silent {
@@ -338,7 +348,11 @@ impl BftCore {
             complain,
             grace: self.views.backlog_grace(other_bytes, config, ctx.now),
             is_leader_slow: self.pace.is_slow(),
+            is_leader_working: self.forwarder.has_overdue() && self.is_leader_working(),
         };
+        if self.forwarder.has_overdue() {
+            self.sync.request_states(&self.members, ctx); // the responses show whether a quorum is active
+        }
         self.forwarder
             .tick(state, timeouts, &mut self.pool, &self.members, ctx);
         self.pace.tick(self.pool.queue(), awaits_leader, ctx.now);

@@ -1,14 +1,12 @@
 //! The request pool: admission, deduplication and revalidation of requests until they are in a block (`docs/spec/bft.md` §3.2).
 
-use std::collections::BTreeSet;
-
 use protos::idempotent::QUERY;
 use protos::wire::smartbftprotos::Proposal;
 use protos::{ConsenterId, Envelope, Height};
 
 use super::history::{BlockRequests, RequestHistory};
 use super::membership::Membership;
-use super::queue::{RequestQueue, TimedRequest};
+use super::queue::{Pending, RequestQueue, TimedRequest};
 use super::step::Step;
 use super::{Action, Notice};
 use crate::bft::options::BftConfig;
@@ -16,6 +14,7 @@ use crate::bft::proposal::into_block;
 use crate::bft::request::{Request, RequestId};
 use crate::chain::{Submission, SubmissionKind};
 use crate::history::Lookup;
+use crate::saving::{Exit, Exits};
 use crate::support::RevalidateError;
 use crate::ticket::{Placement, TicketError, TicketId};
 use crate::wal::SavedEnvelope;
@@ -25,10 +24,11 @@ use crate::wal::SavedEnvelope;
 pub(super) struct Pool {
     queue: RequestQueue,
     history: RequestHistory,
-    /// Requests saved by earlier runs, with their save ids. They are admitted after a sync.
-    restored: Vec<(u64, Request)>,
-    /// Number of requests dropped because of config changes.
-    dropped: u64,
+    /// Saved requests that were restored, or that a config has rejected. Only [`review`](Self::review) decides on them.
+    undecided: RequestQueue,
+    /// Saved requests that wait for the end of maintenance mode.
+    postponed: RequestQueue,
+    pub(super) exits: Exits,
     /// Number of requests in the blocks that were added since startup.
     ordered: u64,
     /// Set by the first idempotent submission.
@@ -63,24 +63,24 @@ impl Pool {
         self.queue.timer(id)
     }
 
-    /// Returns the number of restored requests that are not admitted yet.
-    pub(super) fn restored(&self) -> usize {
-        self.restored.len()
+    pub(super) fn undecided(&self) -> usize {
+        self.undecided.len()
+    }
+
+    pub(super) fn postponed(&self) -> usize {
+        self.postponed.len()
+    }
+
+    /// A request is saved in at most one queue. Another member may also have forwarded it.
+    fn all(&self) -> impl Iterator<Item = &Pending> {
+        let queues = [&self.postponed, &self.undecided, &self.queue];
+        queues.into_iter().flat_map(RequestQueue::iter)
     }
 
     /// Returns the requests that must survive a crash.
     pub(super) fn to_save(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
-        let restored = self.restored.iter().map(|(id, request)| (*id, request));
-        let pending = self
-            .queue
-            .iter()
-            .filter_map(|one| Some((one.save_id?, &one.request)));
-        let requests = restored.chain(pending);
-        requests.map(|(id, request)| SavedEnvelope::new(id, &request.submission))
-    }
-
-    pub(super) fn dropped(&self) -> u64 {
-        self.dropped
+        self.all()
+            .filter_map(|one| Some(SavedEnvelope::new(one.save_id?, &one.request.submission)))
     }
 
     pub(super) fn ordered(&self) -> u64 {
@@ -160,21 +160,44 @@ impl Pool {
         }
         if origin == members.own() {
             self.queue.adopt(&id, origin);
+            if let Some(aside) = self.take_aside(&id) {
+                self.queue.absorb(&aside);
+            }
         }
         if needs_save {
-            self.queue.mark_for_saving(&id);
+            let save_id = self.queue.next_save_id();
+            self.queue.mark_for_saving(&id, save_id);
         }
         Ok(())
+    }
+
+    fn take_aside(&mut self, id: &RequestId) -> Option<Pending> {
+        self.undecided.remove(id).or_else(|| self.postponed.remove(id))
+    }
+
+    /// Removes a request from this node. A copy that another member has forwarded has no tickets.
+    fn release(&mut self, id: &RequestId, exit: &Exit) -> Option<Pending> {
+        let Some(aside) = self.take_aside(id) else {
+            let pending = self.queue.remove(id)?;
+            self.exits.leave(pending.save_id.is_some().into(), exit);
+            return Some(pending);
+        };
+        self.queue.remove(id);
+        self.exits.leave(1, exit);
+        Some(aside)
     }
 
     /// Removes the requests of a new block, and resolves their tickets.
     pub(super) fn remove_ordered(&mut self, block: &BlockRequests, ctx: &mut Step<'_>) {
         self.history.add(block);
         let (mut tickets, mut removed) = (Vec::new(), Vec::new());
-        for pending in block.ids.iter().filter_map(|id| self.queue.remove(id)) {
+        for id in &block.ids {
+            let Some(pending) = self.release(id, &Exit::Ordered) else {
+                continue;
+            };
             removed.push(pending.request.info());
             if self.reports_positions
-                && let Some(position) = self.history.position(&pending.request.id)
+                && let Some(position) = self.history.position(id)
             {
                 for ticket in &pending.tickets {
                     ctx.push(Action::Place(*ticket, Placement::At(position)));
@@ -188,14 +211,12 @@ impl Pool {
         if !removed.is_empty() {
             ctx.notice(Notice::RequestsRemoved(removed));
         }
-        if !self.restored.is_empty() {
-            let ordered: BTreeSet<_> = block.ids.iter().collect();
-            self.restored
-                .retain(|(_, request)| !ordered.contains(&request.id));
-        }
     }
 
     pub(super) fn revalidate_all(&mut self, members: &Membership, ctx: &mut Step<'_>) {
+        for pending in std::mem::take(&mut self.postponed).iter() {
+            self.undecided.insert(pending);
+        }
         let requests: Vec<_> = self.queue.iter().map(|pending| pending.request.clone()).collect();
         let mut invalid = Vec::new();
         for request in requests {
@@ -205,7 +226,20 @@ impl Pool {
                 Err(error) => invalid.push((id, error.to_string())),
             }
         }
-        self.drop_invalid(invalid, ctx);
+        self.dequeue_invalid(invalid, ctx);
+    }
+
+    /// Drops invalid requests, but leaves the decision on saved ones to the next review.
+    fn dequeue_invalid(&mut self, invalid: Vec<(RequestId, String)>, ctx: &mut Step<'_>) {
+        let mut dropped = Vec::new();
+        for (id, reason) in invalid {
+            match self.queue.remove(&id) {
+                Some(saved) if saved.save_id.is_some() => self.undecided.insert(&saved),
+                Some(pending) => dropped.push((pending.tickets, reason)),
+                None => {}
+            }
+        }
+        resolve_dropped(dropped, ctx);
     }
 
     /// Handles the rejection of this leader's own proposal. Drops the requests that fail revalidation, or all requests
@@ -223,81 +257,96 @@ impl Pool {
             let submission = &self.queue.get(id)?.request.submission;
             Some((*id, revalidate(submission, members, ctx).err()?.reason))
         });
-        let mut invalid: Vec<_> = invalid.collect();
-        if invalid.is_empty() {
-            invalid = ids.into_iter().map(|id| (id, reason.to_owned())).collect();
+        let invalid: Vec<_> = invalid.collect();
+        if !invalid.is_empty() {
+            return self.dequeue_invalid(invalid, ctx);
         }
-        self.drop_invalid(invalid, ctx);
-    }
-
-    fn drop_invalid(&mut self, invalid: Vec<(RequestId, String)>, ctx: &mut Step<'_>) {
-        let (count, Some((_, reason))) = (invalid.len(), invalid.first().cloned()) else {
-            return;
-        };
-        for (id, reason) in invalid {
-            if let Some(pending) = self.queue.remove(&id) {
-                ctx.resolve(pending.tickets, Err(TicketError::Dropped { reason }));
-            }
-        }
-        self.dropped += count as u64;
-        ctx.notice(Notice::Dropped { count, reason });
+        let exit = Exit::Refused(reason.to_owned());
+        let refused = ids.iter().filter_map(|id| self.release(id, &exit));
+        resolve_dropped(refused.map(|one| (one.tickets, reason.to_owned())).collect(), ctx);
     }
 
     /// Removes requests whose outcome is unknown.
-    pub(super) fn give_up(&mut self, ids: &[RequestId], reason: &str, ctx: &mut Step<'_>) {
-        for pending in ids.iter().filter_map(|id| self.queue.remove(id)) {
+    pub(super) fn give_up(
+        &mut self,
+        ids: &[RequestId],
+        exit: fn(String) -> Exit,
+        reason: &str,
+        ctx: &mut Step<'_>,
+    ) {
+        if ids.is_empty() {
+            return;
+        }
+        let (exit, mut count) = (exit(reason.to_owned()), 0);
+        for pending in ids.iter().filter_map(|id| self.release(id, &exit)) {
             let reason = reason.to_owned();
             ctx.resolve(pending.tickets, Err(TicketError::Unknown { reason }));
+            count += 1;
         }
-        if !ids.is_empty() {
-            let (count, reason) = (ids.len(), reason.to_owned());
-            ctx.notice(Notice::GivenUp { count, reason });
-        }
+        let reason = reason.to_owned();
+        ctx.notice(Notice::GivenUp { count, reason });
     }
 
+    /// Removes all requests, because a block that cannot be searched may contain them.
     pub(super) fn give_up_all(&mut self, reason: &str, ctx: &mut Step<'_>) {
-        let restored = std::mem::take(&mut self.restored);
-        let requests = self
-            .queue
-            .iter()
-            .map(|pending| &pending.request)
-            .chain(restored.iter().map(|(_, request)| request));
-        let ids: Vec<_> = requests.map(|request| request.id).collect();
-        self.give_up(&ids, reason, ctx);
+        let ids: Vec<_> = self.all().map(|pending| pending.request.id).collect();
+        self.give_up(&ids, Exit::Untraceable, reason, ctx);
     }
 
     /// Restores the requests saved by earlier runs.
-    pub(super) fn restore(&mut self, requests: Vec<Request>) {
-        let numbered = requests
-            .into_iter()
-            .map(|request| (self.queue.next_save_id(), request));
-        self.restored = numbered.collect();
+    pub(super) fn restore(&mut self, requests: Vec<Request>, own: ConsenterId) {
+        for request in requests {
+            let (id, save_id) = (request.id, self.queue.next_save_id());
+            if !self.undecided.contains(&id) {
+                self.undecided.add(request, own, 0);
+                self.undecided.mark_for_saving(&id, save_id);
+            }
+        }
     }
 
-    /// Admits the restored requests, if there are any, and returns the ids that are pending now.
-    pub(super) fn admit_restored(
-        &mut self,
-        members: &Membership,
-        ctx: &mut Step<'_>,
-    ) -> Option<Vec<RequestId>> {
-        let waiting = self.restored.len();
-        if waiting == 0 {
-            return None;
-        }
-        ctx.notice(Notice::Restored { waiting });
-        let (mut admitted, mut invalid) = (Vec::new(), Vec::new());
-        for (_, request) in std::mem::take(&mut self.restored) {
-            let id = request.id;
-            if self.history.block_of(&id).is_none() {
-                match self.admit(request, members.own(), members, ctx) {
-                    Ok(()) => admitted.push(id),
-                    Err(error) => invalid.push((id, error.to_string())),
+    /// Admits, postpones or drops each undecided request. Call only while this member has the channel's current config.
+    /// Returns the admitted requests.
+    pub(super) fn review(&mut self, members: &Membership, ctx: &mut Step<'_>) -> Vec<RequestId> {
+        let requests: Vec<_> = self.undecided.iter().map(|one| one.request.clone()).collect();
+        let (mut admitted, mut dropped) = (Vec::new(), Vec::new());
+        for request in requests {
+            let (id, Submission { envelope, kind, .. }) = (request.id, &request.submission);
+            if let Some(block) = self.history.block_of(&id) {
+                let tickets = self
+                    .release(&id, &Exit::Ordered)
+                    .map_or_default(|one| one.tickets);
+                ctx.resolve(tickets, Ok(block));
+                continue;
+            }
+            // Postponed requests take no capacity, and only config updates are accepted during maintenance mode.
+            let has_room =
+                *kind == SubmissionKind::Normal || self.postponed() < 2 * members.config().pool_size;
+            match self.admit(request.clone(), members.own(), members, ctx) {
+                Ok(()) => admitted.push(id),
+                Err(_) if has_room && ctx.keys.postpones(envelope, *kind) => {
+                    let pending = self.undecided.remove(&id);
+                    pending.iter().for_each(|pending| self.postponed.insert(pending));
+                }
+                Err(error) => {
+                    let rejected = self.release(&id, &Exit::Rejected(error.to_string()));
+                    dropped.extend(rejected.map(|one| (one.tickets, error.to_string())));
                 }
             }
         }
-        self.drop_invalid(invalid, ctx);
-        Some(admitted)
+        resolve_dropped(dropped, ctx);
+        admitted
     }
+}
+
+/// Resolves the tickets of requests that will not be ordered, each with its reason.
+fn resolve_dropped(dropped: Vec<(Vec<TicketId>, String)>, ctx: &mut Step<'_>) {
+    let (count, Some((_, reason))) = (dropped.len(), dropped.first().cloned()) else {
+        return;
+    };
+    for (tickets, reason) in dropped {
+        ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
+    }
+    ctx.notice(Notice::Dropped { count, reason });
 }
 
 fn check_size(request: &Request, config: &BftConfig) -> Result<(), RequestError> {

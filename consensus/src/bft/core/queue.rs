@@ -74,6 +74,8 @@ pub(super) struct Timer {
     pub(super) is_overdue: bool,
     /// The request was sent to the other followers.
     pub(super) is_shared: bool,
+    /// The ticks for which a working leader has omitted the overdue request.
+    pub(super) refused_ticks: u64,
 }
 
 /// A request and its origin, with write access to its timer only.
@@ -197,10 +199,30 @@ impl RequestQueue {
         self.last_save_id
     }
 
-    /// Marks a pending request as one to save, even if another member has forwarded it first.
-    pub(super) fn mark_for_saving(&mut self, id: &RequestId) {
-        let save_id = self.next_save_id();
-        self.update(id, |pending| pending.save_id = pending.save_id.or(Some(save_id)));
+    /// Marks a pending request as one to save, even if another member has forwarded it first. It keeps an earlier id.
+    pub(super) fn mark_for_saving(&mut self, id: &RequestId, save_id: u64) {
+        self.update(id, |pending| {
+            pending.request.submission.needs_save = true;
+            pending.save_id.get_or_insert(save_id);
+        });
+    }
+
+    /// Adds a request from another queue, which must not be in this queue yet.
+    pub(super) fn insert(&mut self, moved: &Pending) {
+        self.add(moved.request.clone(), moved.origin, 0);
+        self.absorb(moved);
+    }
+
+    /// Takes over the clients and the save of a request from another queue.
+    pub(super) fn absorb(&mut self, moved: &Pending) {
+        let id = &moved.request.id;
+        moved
+            .tickets
+            .iter()
+            .for_each(|ticket| self.add_ticket(id, *ticket));
+        if let Some(save_id) = moved.save_id {
+            self.mark_for_saving(id, save_id);
+        }
     }
 
     /// Replaces a request by its revalidated form.

@@ -48,7 +48,8 @@ impl BftCore {
         let (queue, config) = (self.pool.queue(), self.members.config());
         *self.shutdown.state() == RunState::Running
             && queue.has_capacity(self.members.own(), config, &self.limits)
-            && self.load().pending < config.pool_size as u64
+            // Postponed requests do not count, or a full pool could never leave maintenance mode.
+            && queue.share_of(self.members.own()).count + self.pool.undecided() < config.pool_size
             && queue.has_ticket_capacity(config)
     }
 
@@ -161,6 +162,25 @@ impl BftCore {
         (lacks_quorum && self.is_cut_off_from_leader()) || self.is_cut_off_from_quorum()
     }
 
+    /// Whether this member has been level with a quorum, has all blocks that f+1 members are known to have, and has applied their configs.
+    pub(super) fn is_current(&self) -> bool {
+        let is_level = self.lag.has_caught_up(&self.members) && self.behind() == 0;
+        is_level && !self.sync.is_fetching() && !self.snapshot().is_missing_blocks
+    }
+
+    /// Whether another member leads, a quorum has just responded, and no proposal is stuck. A leader that holds an overdue
+    /// request stops its heartbeats, and is then late.
+    pub(super) fn is_leader_working(&self) -> bool {
+        let (state, config) = (self.snapshot(), self.members.config());
+        let window = 2 * self.limits.state_request_ticks;
+        let is_active = |id: &ConsenterId| self.members.is_seen_since(*id, self.now.saturating_sub(window));
+        let active = self.members().active.into_iter().filter(is_active).count();
+        let has_leader = !state.is_leader() && !self.monitor.is_leader_late(config, self.now);
+        let is_stuck = self.round.accepted().is_some() && self.monitor.block_age(self.now) > window;
+        let is_level = self.lag.behind(state, self.round.votes(), &self.members) <= 1;
+        has_leader && is_active(&state.leader) && active >= config.quorum() && is_level && !is_stuck
+    }
+
     fn behind(&self) -> u64 {
         let behind = self
             .lag
@@ -188,7 +208,7 @@ impl BftCore {
         let own = self.pool.queue().share_of(self.members.own());
         ChainLoad {
             mailbox_bytes: 0,
-            pending: (own.count + self.pool.restored()) as u64,
+            pending: (own.count + self.pool.undecided() + self.pool.postponed()) as u64,
             pending_bytes: own.bytes as u64,
             behind: self.behind(),
         }
@@ -214,11 +234,6 @@ impl BftCore {
     pub fn link_backlog(&self) -> usize {
         let is_ordering = self.snapshot().is_in_view() && !self.forwarder.has_overdue();
         if is_ordering { self.pool.queue().bytes() } else { 0 }
-    }
-
-    /// Accepted requests dropped since the start because of config changes.
-    pub fn dropped(&self) -> u64 {
-        self.pool.dropped()
     }
 
     pub fn state(&self) -> BftState {

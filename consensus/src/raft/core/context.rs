@@ -80,6 +80,16 @@ impl StepContext<'_> {
     }
 }
 
+/// Whether a pending envelope can be ordered under the applied config.
+pub(super) enum Validity {
+    /// This form of the envelope can be ordered.
+    Valid(Envelope),
+    /// The envelope waits for the end of maintenance mode.
+    Postponed,
+    /// The config rejects the envelope for this reason.
+    Invalid(String),
+}
+
 /// Read-only access to the state that most components depend on.
 #[derive(Clone, Copy)]
 pub(super) struct View<'a> {
@@ -114,8 +124,28 @@ impl View<'_> {
         self.members.ids().contains(&self.node.id())
     }
 
-    /// Revalidates an envelope if the config has changed. Returns the envelope to order.
-    pub(super) fn still_valid(
+    /// Revalidates an envelope if the config has changed. It is postponed only if it `may_wait`.
+    pub(super) fn validity(
+        &self,
+        envelope: &Envelope,
+        kind: SubmissionKind,
+        config_seq: ConfigSeq,
+        may_wait: bool,
+        ctx: &StepContext<'_>,
+    ) -> Validity {
+        let may_wait = may_wait && config_seq < self.config.sequence;
+        let is_postponed = || may_wait && ctx.rules.is_some_and(|rules| rules.postpones(envelope, kind));
+        if kind == SubmissionKind::Normal && is_postponed() {
+            return Validity::Postponed;
+        }
+        match self.still_valid(envelope, kind, config_seq, ctx) {
+            Ok(envelope) => Validity::Valid(envelope),
+            Err(_) if is_postponed() => Validity::Postponed,
+            Err(error) => Validity::Invalid(error.reason),
+        }
+    }
+
+    fn still_valid(
         &self,
         envelope: &Envelope,
         kind: SubmissionKind,

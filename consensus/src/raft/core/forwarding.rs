@@ -15,6 +15,7 @@ use super::Action;
 use super::context::{StepContext, View};
 use super::lead::{Leadership, QueuedEnvelope};
 use super::pending::{Arrival, PendingEnvelope, PendingQueue, Sent};
+use crate::saving::Exit;
 use crate::transport::{ClusterMessage, ForwardMark, PLACEHOLDER_SEQ};
 
 /// Further copies of an envelope for a leader that does not deduplicate. That leader may refuse the envelope silently.
@@ -58,13 +59,14 @@ impl ResendTimer {
     /// Returns whether a retransmission is due.
     fn tick(&mut self, view: View<'_>, pending: &PendingQueue) -> bool {
         // Expiry is not progress: under a steady load, it would postpone the retransmission forever.
-        if pending.is_empty() || pending.ordered_end() > self.oldest {
+        let (oldest, is_idle) = (pending.first_due(), pending.due_len() == 0);
+        if is_idle || pending.ordered_end() > self.oldest {
             self.waited = 0;
         }
-        if pending.first() != self.oldest {
-            (self.oldest, self.backoff) = (pending.first(), None);
+        if oldest != self.oldest {
+            (self.oldest, self.backoff) = (oldest, None);
         }
-        self.waited += u64::from(!pending.is_empty());
+        self.waited += u64::from(!is_idle);
         let interval = self.backoff.unwrap_or(view.resend_ticks());
         let is_due = self.waited >= interval;
         if is_due {
@@ -91,6 +93,11 @@ impl Forwarder {
         let leader = view.node.leader()?;
         let has_first_entry = view.apply.term() == view.node.term() && !view.apply.is_pulling();
         has_first_entry.then_some(leader)
+    }
+
+    /// Whether the next envelope to forward is from an earlier run.
+    pub(super) fn is_restored_next(&self, view: View<'_>, pending: &PendingQueue) -> bool {
+        pending.has_restored() && (self.term != view.node.term() || pending.is_restored(self.next))
     }
 
     /// Forwards envelopes that were not yet forwarded in this term.
@@ -132,6 +139,7 @@ impl Forwarder {
                     kind: waiting.kind,
                     config_seq: waiting.config_seq,
                     own: Some(position),
+                    is_saved: waiting.needs_save,
                 });
             } else if reads_marks {
                 self.send_after(view, leader, previous, is_oldest, waiting, ctx);
@@ -156,7 +164,10 @@ impl Forwarder {
     }
 
     fn send(&self, view: View<'_>, to: ConsenterId, waiting: &PendingEnvelope, ctx: &mut StepContext<'_>) {
-        let mark = self.mark(view, waiting.incarnation, waiting.number);
+        let mark = ForwardMark {
+            is_saved: waiting.needs_save,
+            ..self.mark(view, waiting.incarnation, waiting.number)
+        };
         ctx.push(submit(to, mark, waiting.envelope.clone(), waiting.config_seq));
     }
 
@@ -241,6 +252,7 @@ impl Forwarder {
         }
         let Some(leader) = leader else { return };
         self.clock += u64::from(is_in_touch);
+        self.suspend_postponed(pending);
         let (is_due, reads_marks) = (self.timer.tick(view, pending), self.reads_marks(leader));
         if is_due
             && reads_marks
@@ -255,6 +267,16 @@ impl Forwarder {
         }
         if is_in_touch && !reads_marks && self.term == view.node.term() {
             self.resend_missing(view, pending, leader, ctx);
+        }
+    }
+
+    /// The wait for a postponed envelope's block begins when maintenance mode ends.
+    fn suspend_postponed(&self, pending: &mut PendingQueue) {
+        if pending.due_len() < pending.len() {
+            let postponed = pending.sent().filter(|(_, waiting)| waiting.is_postponed);
+            for sent in postponed.filter_map(|(_, waiting)| waiting.sent.as_mut()) {
+                sent.at = self.clock;
+            }
         }
     }
 
@@ -313,7 +335,7 @@ impl Forwarder {
             }
         }
         let reason = format!("leader {to} has ordered none of {} copies", RESENDS_MAX + 1);
-        pending.give_up(&ignored, &reason, ctx);
+        pending.give_up(&ignored, Exit::Refused, &reason, ctx);
     }
 }
 

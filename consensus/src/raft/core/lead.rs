@@ -15,7 +15,7 @@ use protos::{ConfigSeq, ConsenterId, Envelope, Height};
 use super::apply::{ApplyState, Link};
 use super::block_queue::{BlockQueue, BuiltBlock};
 use super::config_facts::ConfigFacts;
-use super::context::{Clock, StepContext, View, view};
+use super::context::{Clock, StepContext, Validity, View, view};
 use super::event::ActiveConfig;
 use super::forwarding::Forwarder;
 use super::member::Membership;
@@ -27,6 +27,7 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::cut_timer::{CutTimer, TimerChange};
 use crate::history::{RequestIndex, RequestKey};
 use crate::raft::node::{Node, Settings};
+use crate::saving::Exit;
 use crate::ticket::TimerToken;
 use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
 use crate::wal::VoterChange;
@@ -45,6 +46,8 @@ pub(super) struct QueuedEnvelope {
     pub(super) own: Option<Arrival>,
     /// The member whose budget the envelope counts towards.
     pub(super) sender: Option<ConsenterId>,
+    /// The envelope's owner keeps it through maintenance mode.
+    pub(super) is_saved: bool,
 }
 
 impl QueuedEnvelope {
@@ -73,14 +76,18 @@ struct LeaderState {
     queue: VecDeque<QueuedEnvelope>,
     /// Bytes in `queue`, by sender.
     forwarded_bytes: BTreeMap<ConsenterId, usize>,
+    /// The envelopes that wait for the end of maintenance mode. Their numbers are used up, so their owners cannot send them again.
+    postponed: VecDeque<QueuedEnvelope>,
+    postponed_bytes: usize,
     blocks: BlockQueue,
     /// The blocks that are not committed yet.
     proposed: VecDeque<ProposedBlock>,
     /// Index of the config block or membership change that is not applied yet.
     change_at: Option<u64>,
-    /// The last sequence number accepted, per sender and run.
-    last_accepted: BTreeMap<(ConsenterId, u64), u64>,
-    /// The blocks of the idempotent submissions in this term, including uncommitted ones.
+    /// The last sequence number accepted, per run. The runs of a member that was removed and added again stay the same.
+    last_accepted: BTreeMap<u64, u64>,
+    /// The blocks of the idempotent submissions in this term, and of the envelopes that may be handed over, including
+    /// uncommitted ones.
     admitted: RequestIndex,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
@@ -102,6 +109,8 @@ impl LeaderState {
             cutter,
             queue: VecDeque::new(),
             forwarded_bytes: BTreeMap::new(),
+            postponed: VecDeque::new(),
+            postponed_bytes: 0,
             blocks: BlockQueue::new(term, link),
             proposed: VecDeque::new(),
             change_at: None,
@@ -149,7 +158,7 @@ impl LeaderState {
         if mark.term != self.term || mark.sender.is_some_and(|id| id != from) {
             return false;
         }
-        let last = self.last_accepted.entry((from, mark.incarnation)).or_default();
+        let last = self.last_accepted.entry(mark.incarnation).or_default();
         let is_empty = submission.envelope.entry().is_empty();
         if is_empty && submission.config_seq != PLACEHOLDER_SEQ {
             *last = mark.number.max(*last);
@@ -158,6 +167,19 @@ impl LeaderState {
         let is_next = last.checked_add(1) == Some(mark.number);
         *last += u64::from(is_next);
         is_next && !is_empty
+    }
+
+    /// Keeps an envelope until the next config. The limit exceeds what the members can have pending.
+    fn postpone(&mut self, view: View<'_>, queued: QueuedEnvelope) {
+        if self.postponed_bytes < 2 * (view.members.ids().len() + 1) * view.pending_bytes_max() {
+            self.postponed_bytes += queued.envelope.entry().len();
+            self.postponed.push_back(queued);
+        }
+    }
+
+    fn resume_postponed(&mut self) {
+        self.postponed.append(&mut self.queue);
+        (self.queue, self.postponed_bytes) = (std::mem::take(&mut self.postponed), 0);
     }
 
     /// Takes the next envelope to order. The envelopes of a removed member overtake a config update, which may add the
@@ -202,10 +224,11 @@ impl Leadership {
         self.is_flushing = true;
     }
 
-    /// Applies the batch limits of the current config. A new config resets the count of transfers.
+    /// Applies the batch limits of the current config, and queues the postponed envelopes again. A new config resets the count of transfers.
     pub(super) fn reconfigure(&mut self, limits: blockcutter::BatchLimits, is_new: bool) {
         if let Some(leading) = &mut self.leading {
             leading.cutter.set_limits(limits);
+            leading.resume_postponed();
         }
         if is_new {
             self.transfers = 0;
@@ -265,6 +288,7 @@ impl Leadership {
                 config_seq: submission.config_seq,
                 sender: Some(from),
                 own: None,
+                is_saved: mark.is_saved,
             };
             *leading.forwarded_bytes.entry(from).or_default() += queued.bytes();
             leading.queue.push_back(queued);
@@ -401,22 +425,35 @@ impl Proposer<'_> {
             let Some(mut queued) = leading.dequeue(self.members.ids()) else {
                 break;
             };
-            if let Some(sender) = queued.sender.take() {
+            let sender = queued.sender.take();
+            if let Some(sender) = sender {
                 *leading.forwarded_bytes.entry(sender).or_default() -= queued.bytes();
             }
             if let Some(own) = queued.own.and_then(|slot| self.pending.get(slot)) {
                 queued.envelope = own.envelope.clone();
                 queued.config_seq = own.config_seq;
             }
-            checks += usize::from(queued.config_seq < self.config.sequence);
-            match view!(self).still_valid(&queued.envelope, queued.kind, queued.config_seq, ctx) {
-                Ok(envelope) => {
-                    if !self.order(leading, QueuedEnvelope { envelope, ..queued }, ctx) {
+            let is_stale = queued.config_seq < self.config.sequence;
+            let (view, kind) = (view!(self), queued.kind);
+            match view.validity(&queued.envelope, kind, queued.config_seq, queued.is_saved, ctx) {
+                Validity::Valid(envelope) => {
+                    // A config may have removed or replaced the owner.
+                    let may_have_left =
+                        is_stale || sender.is_some_and(|id| !self.members.ids().contains(&id));
+                    let queued = QueuedEnvelope { envelope, ..queued };
+                    if kind == SubmissionKind::Normal {
+                        self.order_normal(leading, queued, may_have_left);
+                    } else if !self.order_config(leading, queued, ctx) {
                         return;
                     }
                 }
-                Err(error) => self.drop_queued(&queued, error.reason, ctx),
+                Validity::Invalid(reason) => self.drop_queued(&queued, Exit::Rejected, reason, ctx),
+                Validity::Postponed => {
+                    leading.postpone(view, queued);
+                    continue;
+                }
             }
+            checks += usize::from(is_stale);
         }
         // An overdue batch was filled first, because a small block occupies the window as long as a full one.
         let skips_timer =
@@ -429,38 +466,37 @@ impl Proposer<'_> {
         }
     }
 
-    fn drop_queued(&mut self, queued: &QueuedEnvelope, reason: String, ctx: &mut StepContext<'_>) {
-        if let Some(waiting) = queued.own.and_then(|slot| self.pending.remove(slot)) {
-            self.pending.drop_all(&[waiting.ticket], reason, ctx);
-        } // otherwise the envelope's owner revalidates it too
+    /// The owner of a forwarded envelope revalidates it too.
+    fn drop_queued(
+        &mut self,
+        queued: &QueuedEnvelope,
+        exit: fn(String) -> Exit,
+        reason: String,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if let Some(position) = queued.own {
+            self.pending.reject(position, exit, reason, ctx);
+        }
     }
 
-    /// Returns false if the queue must wait for a leadership transfer.
-    fn order(
-        &mut self,
-        leading: &mut LeaderState,
-        queued: QueuedEnvelope,
-        ctx: &mut StepContext<'_>,
-    ) -> bool {
-        if queued.kind == SubmissionKind::Config {
-            return self.order_config(leading, queued, ctx);
-        }
-        let copy = queued
-            .envelope
-            .idempotent_height()
-            .map(|stated| (self.key(&queued), stated));
-        if copy.is_some_and(|(key, stated)| leading.may_have_ordered(key, stated)) {
-            return true;
+    /// An owner that has left hands its saved envelopes over as idempotent submissions, so these are remembered too.
+    fn order_normal(&mut self, leading: &mut LeaderState, queued: QueuedEnvelope, may_have_left: bool) {
+        let stated = queued.envelope.idempotent_height();
+        let key = (stated.is_some() || (queued.is_saved && may_have_left)).then(|| self.key(&queued));
+        if key
+            .zip(stated)
+            .is_some_and(|(key, stated)| leading.may_have_ordered(key, stated))
+        {
+            return;
         }
         let ordered = leading.cutter.ordered(queued.envelope);
         leading.is_overdue &= ordered.pending;
         for batch in ordered.batches {
             leading.blocks.push(batch, SubmissionKind::Normal);
         }
-        if let Some((key, _)) = copy {
+        if let Some(key) = key {
             leading.remember(key, self.settings.limits.history_requests);
         }
-        true
     }
 
     fn key(&mut self, queued: &QueuedEnvelope) -> RequestKey {
@@ -468,7 +504,8 @@ impl Proposer<'_> {
         known.unwrap_or_else(|| self.pending.history.key(queued.envelope.entry()))
     }
 
-    /// Cuts the pending batch, then proposes the config in a block of its own.
+    /// Cuts the pending batch, then proposes the config in a block of its own. Returns false if the queue must wait for a
+    /// leadership transfer.
     fn order_config(
         &mut self,
         leading: &mut LeaderState,
@@ -489,7 +526,7 @@ impl Proposer<'_> {
                 return false;
             }
             let reason = "the config update changes the leader's own membership, and no other consenter can take over leadership";
-            self.drop_queued(&queued, reason.to_owned(), ctx);
+            self.drop_queued(&queued, Exit::Refused, reason.to_owned(), ctx);
             return true;
         }
         leading.blocks.push(vec![queued.envelope], SubmissionKind::Config);

@@ -76,6 +76,7 @@ pub use status::Intake;
 
 use crate::chain::{Ended, Submission};
 use crate::raft::node::{Node, Settings, TickResult};
+use crate::saving::Exits;
 use crate::support::Revalidate;
 use crate::ticket::TicketId;
 use active::ActiveList;
@@ -157,6 +158,11 @@ impl RaftCore {
         for id in self.tracker.ids() {
             self.forwarding.set_takes_marks(id, runs_ordain(id));
         }
+    }
+
+    /// Returns the saved envelopes that have left this member since the last call.
+    pub fn take_exits(&mut self) -> Exits {
+        std::mem::take(&mut self.pending.exits)
     }
 
     /// After a log loss, the core stops once the loss is persisted or a halt times out.
@@ -242,9 +248,7 @@ impl RaftCore {
             self.leadership.follow_role(view!(self), ctx);
             self.track_leader(ctx);
             // Invalid envelopes are dropped before forwarding, and the leader's queue is filled before batches are cut.
-            self.leadership.discard(&self.pending.recheck(view!(self), ctx));
-            self.forwarding
-                .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
+            self.recheck_and_forward(ctx);
             self.pending.finish_checks(&mut self.apply, ctx);
             self.lead(ctx);
             // The messages sent below carry the list of seen members, so the list is persisted first.
@@ -263,6 +267,18 @@ impl RaftCore {
             self.process_ready(ctx);
         }
         self.report_loss(ctx);
+    }
+
+    /// A member that is catching up decides nothing on a config that it only replays, and forwards no restored envelope
+    /// that a missing block may contain.
+    fn recheck_and_forward(&mut self, ctx: &mut StepContext<'_>) {
+        if self.pending.needs_recheck() && self.is_current() {
+            self.leadership.discard(&self.pending.recheck(view!(self), ctx));
+        }
+        if !self.forwarding.is_restored_next(view!(self), &self.pending) || self.is_current() {
+            self.forwarding
+                .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
+        }
     }
 
     fn tick(&mut self, ctx: &mut StepContext<'_>) {

@@ -38,6 +38,7 @@ use super::{Action, Notice, RaftCore};
 use crate::raft::error::StateError;
 use crate::raft::node::window::{LogPosition, Window, block_number};
 use crate::raft::node::{Node, Settings};
+use crate::saving::Exit;
 use crate::wal::{
     EntryKind, HardState, Identity, LogEntry, LogState, LogWrite, Loss, MembersAt, SavedEnvelope, VoterChange,
 };
@@ -213,8 +214,8 @@ impl RaftCore {
         core.clear_retirement(was_retired, ctx);
         if is_copied {
             let reason = "they were saved in a log that is a copy, and its original may order them";
-            core.pending
-                .drop_all(&vec![None; restored.len()], reason.to_owned(), ctx);
+            let exit = Exit::Untraceable(reason.to_owned());
+            core.pending.exits.leave(restored.len(), &exit);
         } else {
             core.restore(restored, searched, ctx);
         }

@@ -14,10 +14,11 @@ use protos::{BlockNumber, ConfigSeq, Envelope};
 
 use super::Notice;
 use super::config_facts::ConfigFacts;
-use super::context::{StepContext, View};
+use super::context::{StepContext, Validity, View};
 use crate::block_source::MAYBE_PRUNED;
 use crate::chain::{Submission, SubmissionKind};
 use crate::history::{LazyHistory, RequestKey};
+use crate::saving::{Exit, Exits};
 use crate::ticket::{TicketError, TicketId};
 
 mod idempotent;
@@ -36,6 +37,8 @@ pub(super) struct PendingEnvelope {
     pub(super) config_seq: ConfigSeq,
     /// The envelope does not expire, because its client may have received SUCCESS.
     pub(super) needs_save: bool,
+    /// The envelope waits for the end of maintenance mode. It is forwarded as usual, but has no timers.
+    pub(super) is_postponed: bool,
     /// Tick of arrival.
     since: u64,
     /// The newest block at the time the envelope was first passed to a leader. Only later blocks can contain the
@@ -87,6 +90,7 @@ impl PendingEnvelope {
             kind,
             config_seq,
             needs_save,
+            is_postponed: false,
             since: 0,
             forwarded_at: None,
             incarnation,
@@ -128,11 +132,13 @@ pub(super) struct PendingQueue {
     unindexed_from: Arrival,
     count: usize,
     bytes: usize,
+    /// The part of `count` and `bytes` that is postponed.
+    postponed_count: usize,
+    postponed_bytes: usize,
     hasher: FixedState,
     /// Position from which envelopes must be revalidated.
     recheck_from: Option<Arrival>,
-    /// Number of envelopes dropped since startup because of config changes.
-    dropped: u64,
+    pub(super) exits: Exits,
     pub(super) history: LazyHistory,
     /// The idempotent submissions.
     by_request: BTreeSet<(RequestKey, Arrival)>,
@@ -155,17 +161,30 @@ impl PendingQueue {
             unindexed_from: 0,
             count: 0,
             bytes: 0,
+            postponed_count: 0,
+            postponed_bytes: 0,
             hasher: FixedState::with_seed(seed),
             recheck_from: None,
-            dropped: 0,
+            exits: Exits::default(),
             history: LazyHistory::new(history_requests),
             by_request: BTreeSet::new(),
             found: Vec::new(),
         }
     }
 
-    pub(super) fn is_empty(&self) -> bool {
-        self.slots.is_empty()
+    /// The number of envelopes that can be ordered now.
+    pub(super) fn due_len(&self) -> usize {
+        self.count - self.postponed_count
+    }
+
+    pub(super) fn postponed_bytes(&self) -> usize {
+        self.postponed_bytes
+    }
+
+    /// Position of the oldest envelope that can be ordered now.
+    pub(super) fn first_due(&self) -> Arrival {
+        let due = self.iter().find(|(_, waiting)| !waiting.is_postponed);
+        due.map_or(self.end(), |(position, _)| position)
     }
 
     pub(super) fn has_forwarded(&self) -> bool {
@@ -235,12 +254,12 @@ impl PendingQueue {
         self.slots.push_back(Some(waiting));
     }
 
-    pub(super) fn recheck_all(&mut self) {
-        self.recheck_from = Some(self.first);
+    pub(super) fn needs_recheck(&self) -> bool {
+        self.recheck_from.is_some()
     }
 
-    pub(super) fn dropped(&self) -> u64 {
-        self.dropped
+    pub(super) fn recheck_all(&mut self) {
+        self.recheck_from = Some(self.first);
     }
 
     /// Records that the envelope is passed to a leader while `tip` is the newest block.
@@ -269,7 +288,16 @@ impl PendingQueue {
         usize::try_from(position.checked_sub(self.first)?).ok()
     }
 
-    pub(super) fn remove(&mut self, position: Arrival) -> Option<PendingEnvelope> {
+    /// Removes an envelope from this node.
+    fn release(&mut self, position: Arrival, exit: &Exit) -> Option<PendingEnvelope> {
+        let waiting = self.detach(position)?;
+        self.exits.leave(waiting.needs_save.into(), exit);
+        Some(waiting)
+    }
+
+    /// Removes an envelope that needs no save, or that stays saved.
+    fn detach(&mut self, position: Arrival) -> Option<PendingEnvelope> {
+        self.set_postponed(position, false);
         let at = self.at(position)?;
         let waiting = self.slots.get_mut(at)?.take()?;
         if let Some(hash) = waiting.key.hash {
@@ -285,6 +313,22 @@ impl PendingQueue {
             self.first += 1;
         }
         Some(waiting)
+    }
+
+    fn set_postponed(&mut self, position: Arrival, is_postponed: bool) {
+        let Some(waiting) = self
+            .get_mut(position)
+            .filter(|one| one.is_postponed != is_postponed)
+        else {
+            return;
+        };
+        waiting.is_postponed = is_postponed;
+        let bytes = waiting.envelope.entry().len();
+        (self.postponed_count, self.postponed_bytes) = if is_postponed {
+            (self.postponed_count + 1, self.postponed_bytes + bytes)
+        } else {
+            (self.postponed_count - 1, self.postponed_bytes - bytes)
+        };
     }
 
     /// Removes the oldest normal envelope that equals this block entry.
@@ -321,7 +365,7 @@ impl PendingQueue {
             positions.find(|position| self.get(*position).is_some_and(matches))?
         };
         self.found_end = self.found_end.max(position + 1);
-        self.remove(position)
+        self.release(position, &Exit::Ordered)
     }
 
     fn update_index(&mut self) {
@@ -343,12 +387,16 @@ impl PendingQueue {
         late.map(|(position, _)| position).collect()
     }
 
-    /// Removes envelopes. Returns two lists of tickets: one for the envelopes that may still be ordered, because they were
-    /// forwarded or saved, and one for the rest.
-    fn take_tickets(&mut self, positions: &[Arrival]) -> [Vec<Option<TicketId>>; 2] {
+    /// Removes envelopes with `remove`. Returns two lists of tickets: one for the envelopes that may still be ordered,
+    /// because they were forwarded or saved, and one for the rest.
+    fn take_tickets(
+        &mut self,
+        positions: &[Arrival],
+        remove: impl Fn(&mut Self, Arrival) -> Option<PendingEnvelope>,
+    ) -> [Vec<Option<TicketId>>; 2] {
         let save_end = self.save_end;
         let (mut forwarded, mut others) = (Vec::new(), Vec::new());
-        for (position, waiting) in positions.iter().filter_map(|at| Some((*at, self.remove(*at)?))) {
+        for (position, waiting) in positions.iter().filter_map(|at| Some((*at, remove(self, *at)?))) {
             let list = if waiting.forwarded_at.is_some() || position < save_end {
                 &mut forwarded
             } else {
@@ -360,14 +408,22 @@ impl PendingQueue {
     }
 
     /// Removes forwarded envelopes whose outcome will remain unknown.
-    pub(super) fn give_up(&mut self, positions: &[Arrival], reason: &str, ctx: &mut StepContext<'_>) {
-        let [forwarded, _] = self.take_tickets(positions);
+    pub(super) fn give_up(
+        &mut self,
+        positions: &[Arrival],
+        exit: fn(String) -> Exit,
+        reason: &str,
+        ctx: &mut StepContext<'_>,
+    ) {
+        let exit = exit(reason.to_owned());
+        let [forwarded, _] = self.take_tickets(positions, |queue, at| queue.release(at, &exit));
         ctx.notice_given_up(forwarded.len(), reason);
         ctx.unknown(forwarded.into_iter().flatten().collect(), reason);
     }
 
     /// Replaces an envelope by its revalidated form.
     fn renew(&mut self, position: Arrival, envelope: Envelope, config_seq: ConfigSeq) {
+        self.set_postponed(position, false);
         let Some(waiting) = self.get_mut(position) else {
             return;
         };
@@ -389,31 +445,43 @@ impl PendingQueue {
         mut submission: Submission,
         ctx: &mut StepContext<'_>,
     ) {
-        match view.still_valid(&submission.envelope, submission.kind, submission.config_seq, ctx) {
-            Ok(envelope) => {
+        // Only the client of another node has its SUCCESS already. Its envelope must leave capacity for config updates.
+        let is_saved = ticket.is_none() && submission.needs_save;
+        let may_wait = is_saved && self.bytes < view.pending_bytes_max();
+        let (kind, config_seq) = (submission.kind, submission.config_seq);
+        match view.validity(&submission.envelope, kind, config_seq, may_wait, ctx) {
+            Validity::Valid(envelope) => {
                 submission.envelope = envelope;
-                submission.config_seq = submission.config_seq.max(view.config.sequence);
+                submission.config_seq = config_seq.max(view.config.sequence);
                 self.add(ticket, submission, view.clock.now);
             }
-            Err(error) => self.drop_all(&[ticket], error.reason, ctx),
+            Validity::Postponed => {
+                self.add(ticket, submission, view.clock.now);
+                self.set_postponed(self.end() - 1, true);
+            }
+            Validity::Invalid(reason) => {
+                self.exits.leave(is_saved.into(), &Exit::Rejected(reason.clone()));
+                resolve_dropped(&[ticket], reason, ctx);
+            }
         }
     }
 
-    /// Resolves envelopes that are invalid under the new config and will not be ordered.
-    pub(super) fn drop_all(&mut self, of: &[Option<TicketId>], reason: String, ctx: &mut StepContext<'_>) {
-        if of.is_empty() {
-            return;
+    /// Removes an envelope that will not be ordered.
+    pub(super) fn reject(
+        &mut self,
+        position: Arrival,
+        exit: fn(String) -> Exit,
+        reason: String,
+        ctx: &mut StepContext<'_>,
+    ) {
+        if let Some(waiting) = self.release(position, &exit(reason.clone())) {
+            resolve_dropped(&[waiting.ticket], reason, ctx);
         }
-        self.dropped += of.len() as u64;
-        ctx.notice(Notice::Dropped {
-            reason: reason.clone(),
-        });
-        let tickets = of.iter().copied().flatten().collect();
-        ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
     }
 
     /// Revalidates local envelopes in batches after a config change. The leader drops invalid envelopes silently, so
-    /// their owner must notify the clients. Returns the positions of the dropped envelopes.
+    /// their owner must notify the clients. Call only while the applied config is the channel's current one. Returns the
+    /// positions of the dropped envelopes.
     pub(super) fn recheck(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
         let from = self.recheck_from.filter(|_| ctx.rules.is_some());
         let Some(mut position) = from.map(|position| position.max(self.first())) else {
@@ -431,18 +499,22 @@ impl PendingQueue {
         checked
     }
 
-    /// Returns whether a check was made.
+    /// Returns whether a check was made. Postponing an envelope is too cheap to count.
     fn recheck_one(&mut self, view: View<'_>, position: Arrival, ctx: &mut StepContext<'_>) -> bool {
         let sequence = view.config.sequence;
-        let stale = self.get(position).filter(|waiting| waiting.config_seq < sequence);
-        let Some(waiting) = stale.cloned() else {
+        let Some(stale) = self.get(position).filter(|waiting| waiting.config_seq < sequence) else {
             return false;
         };
-        match view.still_valid(&waiting.envelope, waiting.kind, waiting.config_seq, ctx) {
-            Ok(envelope) => self.renew(position, envelope, sequence),
-            Err(error) => {
-                self.remove(position);
-                self.drop_all(&[waiting.ticket], error.reason, ctx);
+        // Postponed envelopes take no capacity, and only config updates are accepted during maintenance mode.
+        let has_room =
+            stale.kind == SubmissionKind::Normal || self.postponed_bytes < 2 * view.pending_bytes_max();
+        let may_wait = stale.needs_save && has_room;
+        match view.validity(&stale.envelope, stale.kind, stale.config_seq, may_wait, ctx) {
+            Validity::Valid(envelope) => self.renew(position, envelope, sequence),
+            Validity::Invalid(reason) => self.reject(position, Exit::Rejected, reason, ctx),
+            Validity::Postponed => {
+                self.set_postponed(position, true);
+                return false;
             }
         }
         true
@@ -451,7 +523,7 @@ impl PendingQueue {
     /// Called each tick: drops expired envelopes, and returns their positions.
     pub(super) fn expire(&mut self, view: View<'_>, ctx: &mut StepContext<'_>) -> Vec<Arrival> {
         let late = self.late(view.clock.now, view.pending_ticks_max());
-        let [forwarded, others] = self.take_tickets(&late);
+        let [forwarded, others] = self.take_tickets(&late, Self::detach);
         let reason = format!(
             "the envelope was not seen in a block within {} seconds",
             view.limits.pending_timeout.as_secs()
@@ -462,7 +534,7 @@ impl PendingQueue {
             "no leader accepted the envelope within {} seconds",
             view.limits.pending_timeout.as_secs()
         );
-        self.drop_all(&others, reason, ctx);
+        resolve_dropped(&others, reason, ctx);
         late
     }
 
@@ -481,7 +553,7 @@ impl PendingQueue {
             .iter()
             .filter(|(_, waiting)| waiting.forwarded_at.is_some_and(|at| at.next() < number));
         let positions: Vec<_> = unknown.map(|(position, _)| position).collect();
-        self.give_up(&positions, MAYBE_PRUNED, ctx);
+        self.give_up(&positions, Exit::Untraceable, MAYBE_PRUNED, ctx);
     }
 
     /// Resolves all pending envelopes when the chain fails. Saved envelopes stay in the log.
@@ -491,8 +563,20 @@ impl PendingQueue {
             reason,
         );
         let all: Vec<_> = self.iter().map(|(position, _)| position).collect();
-        let [forwarded, others] = self.take_tickets(&all);
+        let [forwarded, others] = self.take_tickets(&all, Self::detach);
         ctx.unknown(forwarded.into_iter().flatten().collect(), reason);
         ctx.resolve(others.into_iter().flatten().collect(), Err(TicketError::Halted));
     }
+}
+
+/// Resolves the tickets of envelopes that will not be ordered.
+fn resolve_dropped(tickets: &[Option<TicketId>], reason: String, ctx: &mut StepContext<'_>) {
+    if tickets.is_empty() {
+        return;
+    }
+    ctx.notice(Notice::Dropped {
+        reason: reason.clone(),
+    });
+    let tickets = tickets.iter().copied().flatten().collect();
+    ctx.resolve(tickets, Err(TicketError::Dropped { reason }));
 }

@@ -59,7 +59,7 @@ impl RaftCore {
         let is_idle = self.leadership.is_idle();
         // The vote for a successor must be durable too.
         let is_quiet = self.apply.is_idle() && self.log.is_synced();
-        if !is_idle || !is_quiet || !self.pending.is_empty() || self.node.transferee().is_some() {
+        if !is_idle || !is_quiet || self.pending.due_len() > 0 || self.node.transferee().is_some() {
             return;
         }
         if self.node.leads()

@@ -133,24 +133,19 @@ impl RaftCore {
 
     /// Counts only this node's envelopes, because each node has its own backlog.
     pub fn backlog(&self) -> BacklogState {
-        let (count, limits) = (self.pending.len(), self.config.batch.limits);
-        let batches =
-            (count / limits.max_message_count()).max(self.pending.bytes() / limits.preferred_max_bytes());
+        let (count, limits) = (self.pending.due_len(), self.config.batch.limits);
+        let bytes = self.pending.bytes() - self.pending.postponed_bytes();
+        let batches = (count / limits.max_message_count()).max(bytes / limits.preferred_max_bytes());
         // A follower's envelopes need a second round trip.
         let in_flight_max = self.settings.appends_max * if self.leads() { 1 } else { 2 };
         // Another implementation gets a lost envelope again only after a long wait, during which it would occupy the pipeline.
         let retransmits = !self.is_led_by_fabric();
         BacklogState {
             pending: count as u64,
-            ordered: self.pending.end() - count as u64,
+            ordered: self.pending.end() - self.pending.len() as u64,
             fills_two_batches: batches >= 2,
             fills_pipeline: retransmits && batches.min(count) > in_flight_max,
         }
-    }
-
-    /// Submissions dropped since the start because of config changes.
-    pub fn dropped(&self) -> u64 {
-        self.pending.dropped()
     }
 
     /// Messages rejected since the start.
@@ -166,7 +161,8 @@ impl RaftCore {
     /// Whether envelopes forwarded by other implementations are accepted. Also true during shutdown, since their
     /// clients have already received a response.
     pub fn has_capacity(&self) -> bool {
-        self.pending.bytes() < view!(self).pending_bytes_max()
+        // A queue that was full when maintenance mode began must still admit the update that ends it.
+        self.pending.bytes() - self.pending.postponed_bytes() < view!(self).pending_bytes_max()
     }
 
     pub fn intake(&self) -> Intake {
@@ -185,6 +181,13 @@ impl RaftCore {
             return Intake::Open;
         }
         Intake::Paused
+    }
+
+    /// Whether this member has applied all that its leader is known to have committed.
+    pub(super) fn is_current(&self) -> bool {
+        let (view, lag) = (view!(self), &self.tracker.lag);
+        let has_commit = lag.problem(view).is_none() && lag.blocks(view) == 0;
+        Forwarder::target(view).is_some() && !self.apply.is_held() && has_commit
     }
 
     /// Whether an envelope that this member has not seen in a block is really missing, and not merely late.

@@ -18,6 +18,7 @@ mod invariants;
 mod lag;
 mod logs;
 mod lost_logs;
+mod maintenance;
 mod membership;
 mod options;
 mod ordering;

@@ -19,7 +19,6 @@
 
 use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use futures::stream::StreamExt;
@@ -242,7 +241,7 @@ impl Driver {
     fn step_once(&mut self, event: Event) {
         let led = self.core.leads();
         self.core.step(event, &*self.io.support, &mut self.actions);
-        self.shared.dropped.store(self.core.dropped(), Ordering::Relaxed);
+        self.shared.report(self.core.take_exits(), &*self.io.support);
         if led && !self.core.leads() {
             self.io.transport.forget_heartbeats(); // before queueing this step's votes, which must still be sent
         }
@@ -276,6 +275,7 @@ impl ClusterDriver for Driver {
         if let Some(tick) = self.timing.tick_override {
             self.notices.tick_overridden(tick);
         }
+        self.shared.report(self.core.take_exits(), &*self.io.support);
         self.execute_actions();
         self.timing.tick()
     }

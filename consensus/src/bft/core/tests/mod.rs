@@ -21,6 +21,7 @@ mod removed_leader;
 mod replica;
 mod resignation;
 mod restarts;
+mod saved;
 mod search;
 mod signing;
 mod slow_leader;

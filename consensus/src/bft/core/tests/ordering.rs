@@ -138,12 +138,12 @@ fn request_above_lowered_limit_is_dropped_without_stalling() {
     world.next_config = Some(small);
     world.submit(1, config_request("c"));
     let ticket = world.submit(1, request("large"));
-    world.run();
+    world.ticks(SECOND);
     assert!(matches!(
         world.node(1).outcomes[&ticket],
         Err(TicketError::Dropped { .. })
     ));
-    assert_eq!(world.core(1).dropped(), 1);
+    std::assert_matches!(world.losses(1)[..], [(1, crate::saving::Exit::Rejected(_))]);
 }
 
 #[test]
@@ -154,7 +154,9 @@ fn expired_request_can_be_resubmitted() {
         ..config(1..=4)
     });
     world.cut_off_all();
-    let ticket = world.submit(1, request("a"));
+    let mut unsaved = request("a");
+    unsaved.submission.needs_save = false;
+    let ticket = world.submit(1, unsaved);
     world.ticks(2 * SECOND);
     assert!(matches!(
         world.node(1).outcomes[&ticket],

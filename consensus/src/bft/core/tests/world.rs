@@ -86,6 +86,10 @@ pub(super) struct World {
     pub(super) next_config: Option<BftConfig>,
     /// The pending bytes of other channels on each node.
     pub(super) other_backlog: usize,
+    /// The config sequence that rejects normal requests, and whether it does so for maintenance.
+    pub(super) rejecting_config: Option<(u64, bool)>,
+    /// The members that ignore forwarded requests.
+    pub(super) ignore_requests: BTreeSet<u64>,
 }
 
 /// A config with short timeouts: an unresponsive leader times out after 4 seconds.
@@ -184,6 +188,8 @@ impl World {
             loses: |_, _, _| false,
             next_config: None,
             other_backlog: 0,
+            rejecting_config: None,
+            ignore_requests: BTreeSet::new(),
         }
     }
 
@@ -238,6 +244,12 @@ impl World {
         self.nodes[&id].core.as_ref().unwrap()
     }
 
+    /// Returns the losses of a member since the last call.
+    pub(super) fn losses(&mut self, id: u64) -> Vec<(usize, crate::saving::Exit)> {
+        let core = self.node(id).core.as_mut().unwrap();
+        core.take_exits().losses().to_vec()
+    }
+
     pub(super) fn own_view_data(&self, id: u64) -> ViewData {
         let core = self.core(id);
         new_view::own_view_data(core.snapshot(), core.members.config(), &core.ledger, &core.round)
@@ -282,7 +294,14 @@ impl World {
     }
 
     pub(super) fn step(&mut self, id: u64, event: Event) {
-        let keys: &dyn Keys = if self.node(id).can_sign {
+        let sequence = self.node(id).config.sequence.0;
+        let rejecting = self.rejecting_config.filter(|(at, _)| *at == sequence);
+        let keys: &dyn Keys = if let Some((_, is_in_maintenance)) = rejecting {
+            &testing::RejectingKeys {
+                id,
+                is_in_maintenance,
+            }
+        } else if self.node(id).can_sign {
             &TestKeys(id)
         } else {
             &testing::FailingHsm
@@ -328,6 +347,7 @@ impl World {
                 }
                 Event::Received { from, payload }
             }
+            ClusterMessage::Submit { .. } if self.ignore_requests.contains(&to) => return,
             ClusterMessage::Submit { envelope, .. } => {
                 let is_config = header_type(envelope.entry()) == Some(HeaderType::Config as i32);
                 let kind = if is_config {
@@ -337,6 +357,7 @@ impl World {
                 };
                 let mut request = request_of(envelope.entry().clone(), kind);
                 request.submission.envelope = envelope;
+                request.submission.needs_save = false;
                 Event::Forwarded { from, request }
             }
         };

@@ -47,7 +47,7 @@ impl PendingQueue {
                 return true;
             }
         };
-        if let Some(ticket) = self.remove(arrival).and_then(|copy| copy.ticket) {
+        if let Some(ticket) = self.detach(arrival).and_then(|copy| copy.ticket) {
             // An earlier leader may have ordered this very copy in a forgotten block.
             if !(was_forwarded && matches!(placement, Placement::Stale(_))) {
                 ctx.push(Action::Place(ticket, placement));
@@ -88,7 +88,7 @@ impl PendingQueue {
                 if arrival == self.first {
                     self.ordered_end = arrival + 1;
                 }
-                if let Some(ticket) = self.remove(arrival).and_then(|copy| copy.ticket) {
+                if let Some(ticket) = self.detach(arrival).and_then(|copy| copy.ticket) {
                     let first = self.history.position(key).unwrap_or(position);
                     ctx.push(Action::Place(ticket, Placement::At(first)));
                     tickets.push(ticket);

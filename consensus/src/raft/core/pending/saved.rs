@@ -42,6 +42,10 @@ impl PendingQueue {
         self.recheck_all();
     }
 
+    pub(in crate::raft::core) fn has_restored(&self) -> bool {
+        self.is_restored(self.first)
+    }
+
     pub(in crate::raft::core) fn is_restored(&self, position: Arrival) -> bool {
         position < self.restored_end
     }
@@ -49,7 +53,7 @@ impl PendingQueue {
     /// Whether an identical envelope of an earlier run is pending. A leader keeps the order only within a run, and if it
     /// ordered the later envelope first, this node would wait for the wrong one of the two.
     pub(in crate::raft::core) fn repeats_earlier_run(&mut self, position: Arrival) -> bool {
-        if !self.is_restored(self.first) {
+        if !self.has_restored() {
             return false;
         }
         self.update_index();
@@ -79,7 +83,7 @@ impl PendingQueue {
         });
         let positions: Vec<_> = stuck.map(|(position, _)| position).collect();
         for position in positions {
-            if let Some(one) = self.remove(position) {
+            if let Some(one) = self.detach(position) {
                 let submission = Submission {
                     envelope: one.envelope,
                     kind: one.kind,

@@ -1,11 +1,14 @@
 //! Tests that pending envelopes are saved, and restored by the next run.
 
+use std::assert_matches;
+
 use super::configs::*;
 use super::world::*;
+use crate::saving::Exit;
 use crate::wal::SavedEnvelopes;
 
 /// Returns a three-member cluster, its leader and a follower.
-fn three() -> (World, u64, u64) {
+pub(super) fn three() -> (World, u64, u64) {
     let mut world = World::running(&[1, 2, 3]);
     world.needs_save = true;
     let (leader, follower) = (world.leader().unwrap(), world.follower());
@@ -13,7 +16,7 @@ fn three() -> (World, u64, u64) {
 }
 
 /// Like `three`, but the follower has saved an envelope that no other member has seen.
-fn left(name: &str) -> (World, u64, u64) {
+pub(super) fn left(name: &str) -> (World, u64, u64) {
     let (mut world, leader, follower) = three();
     world.cut_off(follower);
     world.submit(follower, name);
@@ -412,7 +415,7 @@ fn removed_member_with_a_saved_envelope_stops_without_its_peer() {
 }
 
 /// Runs `ticks` under a leader that behaves as Fabric's and loses every envelope. Returns the ticks with a copy.
-fn copies_for_fabric(world: &mut World, ticks: u64) -> Vec<u64> {
+pub(super) fn copies_for_fabric(world: &mut World, ticks: u64) -> Vec<u64> {
     let mut copies = Vec::new();
     for tick in 0..ticks {
         (1..=3).for_each(|id| world.step(id, Event::Tick));
@@ -440,6 +443,7 @@ fn fabric_leader_gets_three_more_copies_each_after_a_wait() {
     assert_eq!(copies_for_fabric(&mut world, 200), [0, 30, 61, 92]);
     let is_abandoned = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 1, .. });
     assert!(world.nodes[&follower].notices.iter().any(is_abandoned));
+    assert_matches!(world.losses(follower)[..], [(1, Exit::Refused(_))]);
     assert_eq!(world.save(follower), 0);
 }
 
@@ -461,7 +465,7 @@ fn invalid_saved_envelope_is_dropped_and_reported() {
     world.start(follower).unwrap();
     world.tick(3 * ELECTION);
     assert_eq!(world.names(leader), [["config"]]);
-    assert_eq!(world.core(follower).dropped(), 1);
+    assert_matches!(world.losses(follower)[..], [(1, Exit::Rejected(_))]);
     world.submit(follower, "good");
     world.tick(2);
     assert_eq!(world.names(leader), [["config"], ["good"]]);
@@ -552,6 +556,7 @@ fn saved_envelopes_are_given_up_if_all_nodes_pruned_their_blocks() {
     assert_eq!(world.save(follower), 0);
     let is_warning = |notice: &Notice| matches!(notice, Notice::GivenUp { count: 1, .. });
     assert!(world.nodes[&follower].notices.iter().any(is_warning));
+    assert_matches!(world.losses(follower)[..], [(1, Exit::Untraceable(_))]);
 }
 
 #[test]
@@ -566,7 +571,7 @@ fn saved_envelopes_survive_a_lost_log() {
         world.nodes[&follower].ended,
         Some(Action::End(crate::Ended::LostLog { .. }))
     ));
-    assert_eq!((world.core(follower).dropped(), world.save(follower)), (0, 1));
+    assert_eq!((world.losses(follower), world.save(follower)), (vec![], 1));
 }
 
 #[test]

@@ -15,6 +15,7 @@ use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope};
 
 pub(super) use super::super::*;
 use super::configs::{config_envelope, consenter, consenters};
+use crate::chain::SubmissionKind;
 use crate::consenter::Members;
 use crate::raft::Limits;
 use crate::saving::{Saver, content, restore};
@@ -87,6 +88,8 @@ pub(super) struct World {
     pub(super) needs_save: bool,
     /// Whether a starting member cannot search its blocks for saved envelopes.
     pub(super) has_unreadable_blocks: bool,
+    /// The config sequences at which the channel is in maintenance mode.
+    pub(super) maintenance: std::ops::Range<u64>,
     /// The other options of new configs.
     pub(super) options: RaftOptions,
     /// Nodes that present another node's certificate.
@@ -96,6 +99,7 @@ pub(super) struct World {
 /// Validation rules that reject names beginning with `bad`, and any config while a member is down.
 struct Rules {
     sequence: ConfigSeq,
+    is_in_maintenance: bool,
 }
 
 impl Revalidate for Rules {
@@ -105,7 +109,10 @@ impl Revalidate for Rules {
 
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
         let name = testing::name(envelope.entry());
-        if name.starts_with("bad") || name == format!("invalid under config {}", self.sequence.0) {
+        if self.is_in_maintenance
+            || name.starts_with("bad")
+            || name == format!("invalid under config {}", self.sequence.0)
+        {
             let reason = format!("{name} is refused");
             return Err(RevalidateError { reason });
         }
@@ -118,6 +125,10 @@ impl Revalidate for Rules {
             return Err(RevalidateError { reason });
         }
         Ok(envelope.clone())
+    }
+
+    fn postpones(&self, _: &Envelope, _: SubmissionKind) -> bool {
+        self.is_in_maintenance
     }
 }
 
@@ -143,6 +154,7 @@ impl World {
             limits: Limits::default(),
             needs_save: false,
             has_unreadable_blocks: false,
+            maintenance: 0..0,
             options: RaftOptions {
                 tick_interval: Duration::from_millis(100),
                 election_ticks: 10,
@@ -362,10 +374,17 @@ impl World {
         self.nodes[&id].core.as_ref().unwrap()
     }
 
+    /// Returns the losses of a member since the last call.
+    pub(super) fn losses(&mut self, id: u64) -> Vec<(usize, crate::saving::Exit)> {
+        let core = self.nodes.get_mut(&id).unwrap().core.as_mut().unwrap();
+        core.take_exits().losses().to_vec()
+    }
+
     pub(super) fn step(&mut self, id: u64, event: Event) {
         let node = self.nodes.get_mut(&id).unwrap();
         let rules = Rules {
             sequence: node.config.sequence,
+            is_in_maintenance: self.maintenance.contains(&node.config.sequence.0),
         };
         let Some(core) = &mut node.core else { return };
         let mut actions = Vec::new();
