@@ -171,7 +171,9 @@ impl LeaderState {
 
     /// Keeps an envelope until the next config. The limit exceeds what the members can have pending.
     fn postpone(&mut self, view: View<'_>, queued: QueuedEnvelope) {
-        if self.postponed_bytes < 2 * (view.members.ids().len() + 1) * view.pending_bytes_max() {
+        // A member accepts an envelope of any size while it is below its limit.
+        let member_bytes = view.pending_bytes_max() + view.config.batch.limits.absolute_max_bytes();
+        if self.postponed_bytes < 2 * (view.members.ids().len() + 1) * member_bytes {
             self.postponed_bytes += queued.envelope.entry().len();
             self.postponed.push_back(queued);
         }

@@ -466,7 +466,8 @@ impl PendingQueue {
         }
     }
 
-    /// Removes an envelope that will not be ordered.
+    /// Removes an envelope that cannot be ordered under the applied config. If only maintenance mode rejects it, a copy that
+    /// was forwarded or saved may still be ordered afterwards.
     pub(super) fn reject(
         &mut self,
         position: Arrival,
@@ -474,7 +475,12 @@ impl PendingQueue {
         reason: String,
         ctx: &mut StepContext<'_>,
     ) {
-        if let Some(waiting) = self.release(position, &exit(reason.clone())) {
+        let rejected = self.get(position).zip(ctx.rules);
+        if rejected.is_some_and(|(one, rules)| !one.needs_save && rules.postpones(&one.envelope, one.kind)) {
+            let [forwarded, others] = self.take_tickets(&[position], Self::detach);
+            ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
+            resolve_dropped(&others, reason, ctx);
+        } else if let Some(waiting) = self.release(position, &exit(reason.clone())) {
             resolve_dropped(&[waiting.ticket], reason, ctx);
         }
     }

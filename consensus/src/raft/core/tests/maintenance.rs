@@ -67,18 +67,59 @@ fn postponed_envelopes_survive_a_restart_and_a_new_leader() {
 }
 
 #[test]
-fn envelope_without_a_save_is_refused_and_never_ordered() {
+fn envelope_without_a_save_does_not_wait_for_maintenance() {
     let (mut world, leader, follower) = three();
     (world.maintenance, world.needs_save) = (1..2, false);
     world.reconfigure(leader, consenters(&[1, 2, 3]), "on");
     let ticket = world.submit(follower, "a");
     world.tick(1);
     let outcome = world.ticket_outcome(follower, ticket);
-    assert_matches!(outcome, Some(Err(TicketError::Dropped { .. })));
+    assert_matches!(outcome, Some(Err(TicketError::Unknown { .. })));
     update(&mut world, leader, "off");
     world.tick(ELECTION);
     assert_eq!(world.names(leader), [["config"], ["config"]]);
     assert_nothing_is_left(&mut world);
+}
+
+/// `Dropped` promises that the envelope is in no block.
+#[test]
+fn envelope_that_a_restart_orders_after_maintenance_is_not_reported_as_dropped() {
+    let (mut world, leader, follower) = three();
+    world.maintenance = 1..2;
+    world.cut.insert((follower, leader));
+    world.needs_save = false;
+    let ticket = world.submit(follower, "committed");
+    world.needs_save = true;
+    world.submit(follower, "accepted");
+    assert_eq!(world.save(follower), 2);
+    update(&mut world, leader, "on");
+    world.tick(1);
+    let outcome = world.ticket_outcome(follower, ticket);
+    world.crash(follower);
+    world.cut.clear();
+    update(&mut world, leader, "off");
+    world.start(follower).unwrap();
+    world.tick(ELECTION);
+    assert_eq!(ordered(&world, leader), ["accepted", "committed"]);
+    assert_matches!(outcome, Some(Err(TicketError::Unknown { .. })));
+}
+
+#[test]
+fn leader_keeps_envelopes_that_exceed_the_limit_of_their_queues() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.limits.pending_bytes, world.preferred_bytes) = (1, 10_000);
+    (world.maintenance, world.needs_save) = (1..2, true);
+    world.start_all();
+    let leader = world.elect();
+    world.tick(ELECTION);
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "on");
+    for id in 1..=3 {
+        world.submit_as(id, normal(&format!("e{id}"), 500_000, 0));
+    }
+    world.tick(1);
+    update(&mut world, leader, "off");
+    world.tick(ELECTION);
+    assert_eq!(ordered(&world, leader), ["e1", "e2", "e3"]);
 }
 
 #[test]
