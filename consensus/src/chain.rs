@@ -220,7 +220,8 @@ pub enum ChainFailure {
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct ChainStatus {
     pub phase: Phase,
-    /// Number of acknowledged envelopes that were lost since the start (`docs/spec/behaviour.md` §1.5).
+    /// Number of acknowledged envelopes that the chain has lost since its start, except those that it reports through
+    /// [`Exits`](crate::saving::Exits).
     pub dropped: u64,
     /// This member's view of the cluster; `None` for consensus types without a cluster.
     pub cluster: Option<ClusterStatus>,

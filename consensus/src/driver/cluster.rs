@@ -19,7 +19,7 @@ use crate::driver::saves::Saves;
 use crate::driver::shell::{DriverLink, Protocol};
 use crate::driver::stopwatch::Stopwatch;
 use crate::lifecycle::DriverExit;
-use crate::saving::{SAVE_TIMEOUT, Saver, Unordered};
+use crate::saving::{Exits, SAVE_TIMEOUT, Saver, Unordered};
 use crate::support::ConsenterSupport;
 use crate::ticket::TicketId;
 use crate::transport::Transport;
@@ -149,6 +149,10 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
 
     pub(crate) fn fail(&mut self, failure: ChainFailure) {
         self.exit = Some(DriverExit::Failed(failure));
+    }
+
+    pub(crate) fn report(&self, exits: Exits) {
+        exits.report(self.support.channel_id(), self.stopwatch.meter());
     }
 
     pub(crate) fn write_log(&mut self, number: u64, write: LogWrite) {

@@ -2,7 +2,7 @@
 //! a driver task.
 
 use std::panic::{AssertUnwindSafe, catch_unwind};
-use std::sync::atomic::{AtomicBool, AtomicU64, Ordering};
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::sync::{Arc, LazyLock, Mutex, MutexGuard, OnceLock, PoisonError};
 
 use futures::future::{BoxFuture, FutureExt};
@@ -18,8 +18,6 @@ use crate::consenter::{HandleChainError, Members};
 use crate::driver::mailbox::{Closed, Mailbox, MailboxItem, MailboxReceiver, mailbox};
 use crate::lifecycle::{DriverExit, Lifecycle, panic_text, panicked};
 use crate::meter::{BftState, ChainLoad};
-use crate::saving::Exits;
-use crate::support::ConsenterSupport;
 use crate::ticket::Tickets;
 use crate::transport::ClusterMessage;
 
@@ -75,8 +73,6 @@ pub(crate) trait Protocol: Send + Sync + 'static {
 pub(crate) struct SharedState<P> {
     pub(crate) protocol: P,
     pub(crate) lifecycle: Lifecycle,
-    /// Saved envelopes that were lost since the start.
-    dropped: AtomicU64,
     /// See [`Saver::is_overdue`](crate::saving::Saver::is_overdue).
     pub(crate) is_save_overdue: Arc<AtomicBool>,
     must_transfer_leadership: AtomicBool,
@@ -95,13 +91,6 @@ impl<P> SharedState<P> {
     /// Returns whether [`Chain::transfer_leadership`] was called since the last check.
     pub(crate) fn take_transfer_request(&self) -> bool {
         self.must_transfer_leadership.swap(false, Ordering::Relaxed)
-    }
-
-    pub(crate) fn report(&self, exits: Exits, support: &dyn ConsenterSupport) {
-        if !exits.losses().is_empty() {
-            let count = exits.report(support.channel_id(), &*support.meter());
-            self.dropped.fetch_add(count, Ordering::Relaxed);
-        }
     }
 
     pub(crate) fn publish(&self, cluster: ClusterStatus, members: Members, load: ChainLoad) {
@@ -143,7 +132,6 @@ impl<P: Protocol> ChainShell<P> {
         let shared = Arc::new(SharedState {
             protocol,
             lifecycle: Lifecycle::new(),
-            dropped: AtomicU64::new(0),
             is_save_overdue: Arc::default(),
             must_transfer_leadership: AtomicBool::new(false),
             published: Mutex::default(),
@@ -224,7 +212,7 @@ impl<P: Protocol> Chain for ChainShell<P> {
     fn status(&self) -> ChainStatus {
         ChainStatus {
             phase: self.shared.lifecycle.phase(),
-            dropped: self.shared.dropped.load(Ordering::Relaxed),
+            dropped: 0,
             cluster: lock(&self.shared.published).cluster.clone(),
         }
     }

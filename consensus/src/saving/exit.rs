@@ -58,14 +58,11 @@ impl Exits {
         &self.losses
     }
 
-    /// Logs and counts the losses. Returns their number.
-    pub fn report(self, channel: &ChannelId, meter: &dyn ChainMeter) -> u64 {
-        let mut total = 0;
+    /// Logs and counts the losses.
+    pub fn report(self, channel: &ChannelId, meter: &dyn ChainMeter) {
         for (count, exit) in self.losses {
             tracing::error!(%channel, "Lost {count} acknowledged envelopes, because {exit}");
             meter.lost(count as u64);
-            total += count as u64;
         }
-        total
     }
 }

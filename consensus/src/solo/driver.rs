@@ -193,7 +193,7 @@ impl Driver {
             } => {
                 tracing::warn!(channel = %self.support.channel_id(), reason, "submission dropped");
                 let exits = self.unwritten.reject(ticket, &reason);
-                self.shared.report(exits, &*self.support);
+                exits.report(self.support.channel_id(), self.stopwatch.meter());
                 let outcome = Err(TicketError::Dropped { reason });
                 self.backlog.open.resolve_one(ticket, &outcome);
             }

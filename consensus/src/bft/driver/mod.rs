@@ -194,7 +194,7 @@ impl Driver {
     /// Passes an event to the core, and executes the resulting actions.
     fn step(&mut self, event: Event) {
         self.core.step(event, &*self.io.support, &mut self.actions);
-        self.shared.report(self.core.take_exits(), &*self.io.support);
+        self.io.report(self.core.take_exits());
         self.execute_actions();
     }
 }

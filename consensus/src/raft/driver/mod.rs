@@ -241,7 +241,7 @@ impl Driver {
     fn step_once(&mut self, event: Event) {
         let led = self.core.leads();
         self.core.step(event, &*self.io.support, &mut self.actions);
-        self.shared.report(self.core.take_exits(), &*self.io.support);
+        self.io.report(self.core.take_exits());
         if led && !self.core.leads() {
             self.io.transport.forget_heartbeats(); // before queueing this step's votes, which must still be sent
         }
@@ -275,7 +275,7 @@ impl ClusterDriver for Driver {
         if let Some(tick) = self.timing.tick_override {
             self.notices.tick_overridden(tick);
         }
-        self.shared.report(self.core.take_exits(), &*self.io.support);
+        self.io.report(self.core.take_exits());
         self.execute_actions();
         self.timing.tick()
     }

@@ -314,7 +314,6 @@ async fn second_conflicting_update_is_dropped_with_reason() {
     let expected = "error applying config update to existing channel 'ch': value /Channel/Orderer/BatchSize is \
                     written at version 1, expected 2 (current version is 1)";
     assert_eq!(reason, expected);
-    assert_eq!(chain.status().dropped, 1);
 }
 
 #[tokio::test]
