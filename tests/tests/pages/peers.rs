@@ -113,10 +113,11 @@ fn author_and_signers_are_warned_of_a_lower_batch_timeout() {
 fn bft_batch_interval_is_warned_of_like_a_batch_timeout() {
     let mut network = Network::ordering(1, "");
     network.run("ordain config set-batch --timeout 2s --yes");
-    network.assert_prints("ordain config migrate-to-bft --yes", "falls from 2s to 20ms");
+    let migrated = network.run("ordain config migrate-to-bft --yes");
+    assert!(!migrated.contains("blockToLive"), "{migrated}");
     network.assert_prints(
         "ordain config set-options RequestBatchMaxInterval=10ms --dry-run",
-        "(RequestBatchMaxInterval) falls from 20ms to 10ms",
+        "(RequestBatchMaxInterval) falls from 2s to 10ms",
     );
     let printed = network.run("ordain config set-batch --timeout 1ms --dry-run");
     assert!(!printed.contains("blockToLive"), "{printed}");

@@ -10,9 +10,10 @@ use configtx::validator::consenters::{Problem, shared_keys};
 use configtx::{bft, keys};
 use identity::Certificate;
 use prost::Message as _;
+use protos::duration::GoDuration;
 use protos::wire::common::{Config, Consenter, Orderers};
 use protos::wire::etcdraft::ConfigMetadata;
-use protos::wire::orderer::ConsensusType;
+use protos::wire::orderer::{BatchTimeout, ConsensusType, smartbft};
 use sdk::connection::Address;
 
 use super::EditError;
@@ -89,8 +90,8 @@ pub fn replace(
     })
 }
 
-/// Converts a raft channel to BFT, with the same consenters; `enrolments` must contain an entry for each consenter's
-/// address. Nodes accept this in maintenance mode only (`docs/spec/rules.md` §8.4).
+/// Converts a raft channel to BFT, with the same consenters and batch timeout; `enrolments` must contain an entry for each
+/// consenter's address. Nodes accept this in maintenance mode only (`docs/spec/rules.md` §8.4).
 pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> Result<Config, EditError> {
     let mut orderer = Group::orderer(&mut config)?;
     let path = orderer.path_of(keys::CONSENSUS_TYPE);
@@ -128,11 +129,31 @@ pub fn move_to_bft(mut config: Config, enrolments: &[(Address, Enrolment)]) -> R
     }
     let consensus = ConsensusType {
         r#type: BFT.to_owned(),
-        metadata: bft_options().encode_to_vec().into(),
+        metadata: options_with_interval(orderer.value(keys::BATCH_TIMEOUT)?)
+            .encode_to_vec()
+            .into(),
         ..consensus
     };
     orderer.set(keys::CONSENSUS_TYPE, &consensus);
     set_members(config, members.list)
+}
+
+/// Keeps the rate of blocks, by which Fabric's peers expire private data. Members must not suspect a leader, or drop a
+/// request, while it waits for its batch.
+fn options_with_interval(batch: BatchTimeout) -> smartbft::Options {
+    let nanos = |text: &str| text.parse().map_or(0, GoDuration::as_nanos);
+    let mut options = bft_options();
+    for (timeout, intervals) in [
+        (&mut options.request_complain_timeout, 2),
+        (&mut options.request_auto_remove_timeout, 4),
+    ] {
+        let least = nanos(&batch.timeout).saturating_mul(intervals);
+        if nanos(timeout) < least {
+            *timeout = GoDuration::from_nanos(least).to_string();
+        }
+    }
+    options.request_batch_max_interval = batch.timeout;
+    options
 }
 
 /// Derives the `BlockValidation` policy of a BFT channel from its consenters.

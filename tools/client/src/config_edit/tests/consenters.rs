@@ -151,6 +151,25 @@ fn migration_to_bft_keeps_consenters() {
     assert!(matches!(error, EditError::NoConsenter { .. }), "{error}");
     let again = bft_consenter::move_to_bft(moved, &given).unwrap_err();
     assert!(matches!(again, EditError::NotRaft { .. }), "{again}");
+
+    for (seconds, expected) in [(2, ["2s", "10s", "3m0s"]), (60, ["1m0s", "2m0s", "4m0s"])] {
+        let change = crate::config_edit::batch::BatchChange {
+            timeout: Some(std::time::Duration::from_secs(seconds)),
+            ..Default::default()
+        };
+        let raft = crate::config_edit::batch::set_batch(config(), &change).unwrap();
+        let moved = bft_consenter::move_to_bft(raft, &given).unwrap();
+        let bundle = configtx::Bundle::new(protos::ChannelId::parse("raft-three").unwrap(), moved).unwrap();
+        let orderer = bundle.orderer();
+        let options =
+            configtx::bft::effective_options(&orderer.consensus_type.metadata, &orderer.batch_size).unwrap();
+        let found = [
+            options.request_batch_max_interval,
+            options.request_complain_timeout,
+            options.request_auto_remove_timeout,
+        ];
+        assert_eq!(found, expected);
+    }
 }
 
 #[test]

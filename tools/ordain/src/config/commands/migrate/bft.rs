@@ -27,7 +27,7 @@ use crate::lookup::session::Session;
 /// missing, maintenance mode on, the consensus type with the consenters' identities, and maintenance mode off. Clients
 /// are rejected from the second update until the end. If the command is interrupted, run it again to resume.
 ///
-/// The channel cannot be migrated back to Raft.
+/// `BatchTimeout` becomes the BFT option `RequestBatchMaxInterval`. The channel cannot be migrated back to Raft.
 #[derive(Debug, clap::Args)]
 #[command(after_long_help = "Examples:
   ordain config migrate-to-bft -c connection.json --dry-run
