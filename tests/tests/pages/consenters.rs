@@ -10,7 +10,7 @@ use client::msp_folder;
 use configtx::Bundle;
 use configtx::compute_update::compute_update;
 use prost::Message as _;
-use protos::wire::common::{Block, ConfigValue, OrdererAddresses};
+use protos::wire::common::{Block, ConfigValue, HeaderType, OrdererAddresses};
 use sdk::broadcast::{BroadcastOptions, submit_all};
 use sdk::{Address, ConnectionFile};
 use tests::fixture::page::{self, Shell, Step};
@@ -192,6 +192,34 @@ fn default_network_migrates_to_bft_after_refused_mistakes() {
     assert_eq!(network.config().sequence().0, 0);
 
     network.follow("From Raft to BFT");
+    network.assert_orders_with_bft();
+}
+
+#[test]
+fn saved_envelope_of_type_message_stops_the_migration() {
+    let mut network = Network::ordering(1, "");
+    network.run("ordain config set-batch --timeout 1h --yes");
+    let file =
+        ConnectionFile::read(&network.folder.path().join("connection.json")).expect("the connection file");
+    let signer = file.signer().expect("an identity");
+    let message = signer.sign(HeaderType::Message, "hello".into(), [1; 24], SystemTime::now());
+    let sent = async {
+        let target = file.targets().expect("orderers").remove(0);
+        let connection = target.connect().await.expect("the node should be running");
+        submit_all(&connection, BroadcastOptions::default(), [message.bytes]).await
+    };
+    let runtime = tokio::runtime::Runtime::new().expect("the runtime should start");
+    runtime
+        .block_on(sent)
+        .expect("the node should acknowledge the envelope");
+
+    let migrate = "ordain config migrate-to-bft --yes";
+    network.assert_fails(&format!("{migrate} --wait-max 3s"), "BFT cannot order that type");
+    assert_eq!(network.config().sequence().0, 1);
+    // A config update first cuts the pending batch.
+    network.run(&format!(
+        "ordain config set-batch --timeout 50ms --yes; {migrate}"
+    ));
     network.assert_orders_with_bft();
 }
 

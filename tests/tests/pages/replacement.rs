@@ -111,10 +111,16 @@ fn healthy_raft_node_is_removed_after_its_replacement_votes() {
     let mut network = Network::ordering(3, "");
     let spare = Spare::start(&mut network);
     let replace = spare.command(&network, 3);
+    network.write_connection_of(1, "first.json");
+    network.run("stop_node 4");
     network.assert_fails(
-        &format!("{replace} --yes --node-admin {} --wait-max 1s", spare.admin),
+        &format!("{replace} --yes -c first.json --wait-max 1s"),
         "to catch up",
     );
+    network.run(&format!(
+        "start_node 4; until ordain channel list --admin {} > list.log 2>&1; do sleep 0.2; done",
+        spare.admin
+    ));
     spare.join(&mut network);
     let mistyped = replace.replacen(&network.nodes[2], "127.0.0.1:1", 1);
     network.assert_fails(&format!("{mistyped} --yes"), "127.0.0.1:1");
@@ -134,6 +140,18 @@ fn healthy_raft_node_is_removed_after_its_replacement_votes() {
         "raft member 4",
     );
     network.run("stop_node 3; stop_node 2; order");
+}
+
+#[test]
+fn replacement_joins_a_node_with_a_known_admin_listener() {
+    let mut network = Network::ordering(3, "");
+    let spare = Spare::start(&mut network);
+    let replace = spare.command(&network, 3);
+    network.assert_prints(
+        &format!("{replace} --yes --node-admin {}", spare.admin),
+        "votes in mychannel",
+    );
+    assert_consenters(&mut network, &[1, 2, 4]);
 }
 
 #[test]

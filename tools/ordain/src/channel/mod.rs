@@ -114,6 +114,8 @@ enum Action {
         envelope: PathBuf,
         #[command(flatten)]
         preflight: crate::config::Preflight,
+        #[command(flatten, next_help_heading = "Approval")]
+        copies: crate::copies::CopyArgs,
         #[command(flatten)]
         restarts: crate::config::Restarts,
         #[command(flatten)]
@@ -145,6 +147,7 @@ impl Args {
                 channel,
                 envelope,
                 preflight,
+                copies,
                 restarts,
                 admin,
             } => {
@@ -169,7 +172,7 @@ impl Args {
                     channel,
                     envelope,
                 };
-                update::submit(&listeners, preflight, restarts, json).await
+                update::submit(&listeners, preflight, restarts, &copies, json).await
             }
         }
     }

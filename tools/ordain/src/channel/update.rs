@@ -12,6 +12,7 @@ use protos::wire::common::{ConfigUpdate, ConfigUpdateEnvelope, HeaderType};
 use super::{Failure, print_info};
 use crate::config::{Executor, Preflight, Receipt, Restarts, Route, Usage};
 use crate::consenters;
+use crate::copies::CopyArgs;
 use crate::lookup::channels::config_on_node;
 use crate::send::listeners::Listeners;
 
@@ -54,6 +55,7 @@ pub(super) async fn submit(
     listeners: &Listeners,
     preflight: Preflight,
     restarts: Restarts,
+    copies: &CopyArgs,
     json: bool,
 ) -> Result<(), Failure> {
     listeners.first.info(&listeners.channel).await?;
@@ -73,6 +75,7 @@ pub(super) async fn submit(
         route: Route::Listeners(listeners),
         preflight,
         restarts,
+        copies,
         usage: Usage::Advisory,
         arrivals: &[],
     };

@@ -76,6 +76,14 @@ impl Transition<'_> {
 }
 
 impl NodeChange {
+    /// Returns the consenter whose blocks the channel loses.
+    pub(crate) fn leaving(&self) -> Option<&Consenter> {
+        match self {
+            Self::Remove(old) | Self::Replace { old, .. } => Some(old),
+            Self::Add(_) | Self::Move { .. } | Self::Renew(_) | Self::Rekey { .. } => None,
+        }
+    }
+
     fn of_entry(from: Consenter, to: Consenter) -> Self {
         match (is_same_node(&from, &to), is_at_same_address(&from, &to)) {
             (true, true) => Self::Renew(to),

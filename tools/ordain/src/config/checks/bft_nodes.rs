@@ -1,5 +1,7 @@
 //! Checks that the running nodes are ready for a migration to BFT.
 
+use std::time::Duration;
+
 use client::consenters::{RunningNode, RunningNodes};
 use configtx::Bundle;
 use configtx::validator::consenters::{address, quorum};
@@ -7,7 +9,9 @@ use protos::wire::common::Consenter;
 use sdk::ConnectionFile;
 
 use super::votes::Evidence;
+use crate::connect::wait_for;
 use crate::lookup::session::Session;
+use crate::survey::Survey;
 use crate::warnings::warn_once;
 use crate::{Failure, consenters};
 
@@ -98,4 +102,36 @@ pub(crate) async fn require_ready(
         warn_once(current.channel_id(), &[what]);
     }
     Ok(())
+}
+
+/// Waits until no consenter reports a saved envelope that BFT would reject, although its client has received `SUCCESS`.
+pub(crate) async fn require_fit_envelopes(
+    file: &ConnectionFile,
+    current: &Bundle,
+    timeout: Duration,
+) -> Result<(), Failure> {
+    let survey = Survey::new(file, current.channel_id()).await;
+    let check = async || {
+        let reports = survey.reports().await;
+        for report in reports.nodes.iter().filter(|report| report.role.is_consenter()) {
+            let saved = report
+                .info
+                .as_ref()
+                .and_then(|info| info.saved_envelopes.as_ref());
+            if let Some(saved) = saved.filter(|saved| saved.unfit_for_bft > 0) {
+                return Err(format!(
+                    "{} has acknowledged {} of them, and BFT cannot order that type",
+                    report.node, saved.unfit_for_bft
+                ));
+            }
+        }
+        Ok(())
+    };
+    let waited = wait_for("envelopes of type MESSAGE to be ordered", timeout, check).await;
+    waited.map_err(|failure| {
+        failure.hint(
+            "stop the clients that send this type, let the channel order their envelopes outside maintenance mode, and \
+             repeat the command",
+        )
+    })
 }

@@ -15,6 +15,7 @@ use crate::config::review::terminal;
 use crate::config::{file, review};
 use crate::config_block::is_in_maintenance;
 use crate::connect::ConnectionArgs;
+use crate::copies::CopyArgs;
 use crate::lookup::session::{Login, Session};
 use crate::send::SendArgs;
 use crate::{Failure, consenters, output};
@@ -42,6 +43,8 @@ pub(crate) struct Args {
     yes: bool,
     #[command(flatten)]
     preflight: Preflight,
+    #[command(flatten, next_help_heading = "Approval")]
+    copies: CopyArgs,
     #[command(flatten)]
     show: ShowArgs,
     #[command(flatten)]
@@ -58,6 +61,7 @@ impl Args {
         let how = ChangeArgs {
             yes: self.yes,
             preflight: self.preflight,
+            copies: self.copies.clone(),
             show: self.show,
             restarts: self.restarts,
             ..ChangeArgs::new(self.send.clone())

@@ -20,6 +20,7 @@ use crate::config::review::show::ShowArgs;
 use crate::config::review::terminal;
 use crate::config::signers::{self, SignAs};
 use crate::config::{file, review};
+use crate::copies::CopyArgs;
 use crate::lookup::session::Session;
 use crate::send::SendArgs;
 
@@ -41,6 +42,8 @@ pub(crate) struct ChangeArgs {
     pub(crate) yes: bool,
     #[command(flatten)]
     pub(crate) preflight: Preflight,
+    #[command(flatten, next_help_heading = "Approval")]
+    pub(crate) copies: CopyArgs,
     #[command(flatten)]
     pub(crate) show: ShowArgs,
     #[command(flatten)]
@@ -58,6 +61,7 @@ impl ChangeArgs {
             dry_run: false,
             yes: false,
             preflight: Preflight::default(),
+            copies: CopyArgs::default(),
             show: ShowArgs::inherited(),
             send,
             restarts: Restarts::default(),
@@ -75,6 +79,7 @@ impl ChangeArgs {
             usage: Usage::Single,
             preflight: self.preflight,
             restarts: self.restarts,
+            copies: &self.copies,
             arrivals: &[],
         }
     }

@@ -22,6 +22,7 @@ use super::checks::verdict::Usage;
 use super::checks::{bft_nodes, votes};
 use crate::Failure;
 use crate::connect::is_own_node;
+use crate::copies::CopyArgs;
 use crate::lookup::session::Session;
 use crate::membership::Transition;
 use crate::peers::gateway::Orderers;
@@ -32,6 +33,7 @@ pub(crate) struct Executor<'a> {
     pub(crate) usage: Usage,
     pub(crate) preflight: Preflight,
     pub(crate) restarts: Restarts,
+    pub(crate) copies: &'a CopyArgs,
     /// The nodes of all steps of the plan.
     pub(crate) arrivals: &'a [Arrival],
 }
@@ -57,7 +59,7 @@ impl Outcome {
     }
 }
 
-impl Executor<'_> {
+impl<'a> Executor<'a> {
     /// Applies `update` to `current`. Calls `on_sent` as soon as it is submitted, because the later waits can fail.
     pub(crate) async fn run(
         &self,
@@ -87,6 +89,23 @@ impl Executor<'_> {
         Ok(Outcome::Sent)
     }
 
+    /// Before a plan's first step, checks the conditions whose failure at a later step would leave it half done.
+    pub(crate) async fn require_for_plan(&self, pending: Transition<'_>) -> Result<(), Failure> {
+        let mut early = Vec::new();
+        // A new consenter may fetch the blocks before the old one leaves.
+        if pending.added().is_empty() {
+            early.push(Condition::OtherCopy);
+        }
+        // Maintenance mode orders no envelope.
+        if pending.is_migration() && pending.after.orderer().is_bft() {
+            early.push(Condition::EnvelopesFitBft);
+        }
+        for condition in &early {
+            Box::pin(self.require(condition, pending, &mut Vec::new())).await?;
+        }
+        Ok(())
+    }
+
     /// Waits until `condition` holds. Returns an outcome if this operator must not send the update.
     async fn require(
         &self,
@@ -106,19 +125,27 @@ impl Executor<'_> {
             Condition::Arrivals => Box::pin(self.wait_for_arrivals(session(access)?, before)).await?,
             Condition::Ready(change) => completions.push(Box::pin(self.prepare(change, after)).await?),
             Condition::Quorum(evidence) => {
-                if let Some(file) = self.file_to_check("the quorum", before) {
-                    votes::require_quorum(file, transition, *evidence, timeout).await?;
-                }
+                let check = async |file| votes::require_quorum(file, transition, *evidence, timeout).await;
+                self.with_file("the quorum", before, check).await?;
             }
             Condition::Connected(evidence) => {
-                if let Some(file) = self.file_to_check("the remaining consenters", before) {
-                    votes::require_connected(file, transition, *evidence, timeout).await?;
-                }
+                let check = async |file| votes::require_connected(file, transition, *evidence, timeout).await;
+                self.with_file("the remaining consenters", before, check).await?;
+            }
+            Condition::OtherCopy => {
+                let check = async |file| self.copies.require_for_update(file, transition).await;
+                self.with_file("that the blocks have another copy", before, check)
+                    .await?;
+            }
+            Condition::EnvelopesFitBft => {
+                let check = async |file| bft_nodes::require_fit_envelopes(file, before, timeout).await;
+                self.with_file("the saved envelopes", before, check).await?;
             }
             Condition::ReadyForBft(evidence) => {
-                if let Some(file) = self.file_to_check("the consenters' keys", before) {
-                    bft_nodes::require_ready(file, access.session(), before, after, *evidence).await?;
-                }
+                let session = access.session();
+                let check =
+                    async |file| bft_nodes::require_ready(file, session, before, after, *evidence).await;
+                self.with_file("the consenters' keys", before, check).await?;
             }
             Condition::Gateways => {
                 let checked = self
@@ -131,13 +158,18 @@ impl Executor<'_> {
     }
 
     /// Without a connection file, `channel update` knows only one node, as osnadmin does. It then warns.
-    fn file_to_check(&self, subject: &str, config: &Bundle) -> Option<&ConnectionFile> {
-        let file = self.route.file();
-        if file.is_none() {
-            let warning = format!("cannot check {subject} without a connection file");
-            warn_once(config.channel_id(), &[warning]);
+    async fn with_file(
+        &self,
+        subject: &str,
+        config: &Bundle,
+        check: impl AsyncFnOnce(&'a ConnectionFile) -> Result<(), Failure>,
+    ) -> Result<(), Failure> {
+        if let Some(file) = self.route.file() {
+            return Box::pin(check(file)).await;
         }
-        file
+        let warning = format!("cannot check {subject} without a connection file");
+        warn_once(config.channel_id(), &[warning]);
+        Ok(())
     }
 }
 

@@ -28,6 +28,7 @@ use crate::connect::{is_pinned, lists, wait_for};
 use crate::lookup::channels::detect_silence;
 use crate::lookup::session::{Login, Session, open};
 use crate::lookup::verified_config::as_orderers;
+use crate::membership::Transition;
 use crate::warnings::warn;
 use crate::{Failure, output};
 
@@ -240,7 +241,7 @@ async fn submit_as(
     detect_silence(&login.file, Vec::new()).await;
     let mut channels = Vec::new();
     for sequence in sequences {
-        channels.push(Box::pin(Channel::check(sequence, login, &checks)).await?);
+        channels.push(Box::pin(Channel::check(sequence, login, &checks, how)).await?);
     }
     let mut senders = Vec::new();
     for channel in &channels {
@@ -302,7 +303,12 @@ struct Channel<'a> {
 }
 
 impl<'a> Channel<'a> {
-    async fn check(sequence: &'a Sequence, login: &Login, checks: &Checks<'_>) -> Result<Self, Failure> {
+    async fn check(
+        sequence: &'a Sequence,
+        login: &Login,
+        checks: &Checks<'_>,
+        how: &ChangeArgs,
+    ) -> Result<Self, Failure> {
         let (session, latest) = open(login, &sequence.channel).await?;
         let latest = Arc::new(latest);
         let steps = sequence.pending(latest.clone())?;
@@ -310,9 +316,18 @@ impl<'a> Channel<'a> {
         if uses_maintenance(&steps) && !checks.restarts(&steps, Some(&session)).await.is_empty() {
             return Err(restarts::refusal(&latest));
         }
+        let reports = checks.run(sequence, &steps, Some(&session)).await?.0;
+        if let Some(last) = steps.last() {
+            let pending = Transition {
+                before: &latest,
+                after: &last.after,
+            };
+            let checked = Box::pin(how.executor(&session).require_for_plan(pending)).await;
+            checked.map_err(|failure| advise(failure, &steps))?;
+        }
         Ok(Self {
             is_verified: session.is_verified(),
-            reports: checks.run(sequence, &steps, Some(&session)).await?.0,
+            reports,
             arrivals: Box::pin(Arrivals::find(sequence, &session, &latest)).await?,
             sequence,
             steps,

@@ -22,6 +22,7 @@ use crate::config::executor::route::Route;
 use crate::config::review::report::Report;
 use crate::config::signers;
 use crate::connect::wait_for;
+use crate::copies::CopyArgs;
 use crate::lookup::session::Session;
 use crate::send::SendArgs;
 
@@ -111,6 +112,7 @@ impl Update {
             preflight: Preflight::default(),
             restarts: rotation.restarts,
             usage: Usage::Single,
+            copies: &CopyArgs::default(),
             arrivals: &[],
         };
         Box::pin(executor.run(&self.current, &self.envelope, |_| Ok(())))

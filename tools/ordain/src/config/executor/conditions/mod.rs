@@ -23,6 +23,10 @@ pub(super) enum Condition {
     Quorum(Evidence),
     /// The consenters that remain after a removal reach each other.
     Connected(Evidence),
+    /// The blocks of the consenters that leave have another copy.
+    OtherCopy,
+    /// No consenter has saved an envelope that BFT cannot order.
+    EnvelopesFitBft,
     /// Every consenter runs with the keys of its BFT entry.
     ReadyForBft(Evidence),
     /// The gateways of Fabric's peers do not need the addresses and certificates that the update withdraws.
@@ -33,7 +37,10 @@ pub(super) fn conditions(transition: Transition<'_>, usage: Usage) -> Vec<Condit
     let mut conditions = if !transition.is_migration() {
         for_consenters(transition, usage)
     } else if transition.after.orderer().is_bft() {
-        vec![Condition::ReadyForBft(evidence(usage))]
+        vec![
+            Condition::ReadyForBft(evidence(usage)),
+            Condition::EnvelopesFitBft,
+        ]
     } else {
         Vec::new()
     };
@@ -59,6 +66,7 @@ fn for_consenters(transition: Transition<'_>, usage: Usage) -> Vec<Condition> {
     let has_removal = changes
         .iter()
         .any(|change| matches!(change, NodeChange::Remove(_)));
+    let ends_copy = changes.iter().any(|change| change.leaving().is_some());
     // Raft nodes check their quorum themselves, except before a move.
     let nodes_check = !is_bft
         && !changes
@@ -81,6 +89,7 @@ fn for_consenters(transition: Transition<'_>, usage: Usage) -> Vec<Condition> {
         });
     }
     conditions.extend(has_removal.then_some(Condition::Connected(evidence)));
+    conditions.extend(ends_copy.then_some(Condition::OtherCopy));
     conditions
 }
 

@@ -13,12 +13,12 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("bft 10 11 12 > bft 10 11 12 13", "single", "Independent Add Quorum"),
     ("10 11 > 10 11 12", "channel update", "Independent Add"),
     // A removal.
-    ("10 11 12 > 10 11", "single", "Independent Remove Quorum? Connected? Gateways"),
-    ("10 11 12 > 10 11", "plan", "Independent Arrivals Remove Quorum Connected Gateways"),
-    ("10 11 12 > 10 12", "plan", "Independent Arrivals Remove Quorum Connected Gateways"),
-    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Remove Quorum Connected? Gateways"),
-    ("10 11 12 > 10 11", "channel update", "Independent Remove Connected? Gateways"),
-    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Remove Quorum? Connected? Gateways"),
+    ("10 11 12 > 10 11", "single", "Independent Remove Quorum? Connected? OtherCopy Gateways"),
+    ("10 11 12 > 10 11", "plan", "Independent Arrivals Remove Quorum Connected OtherCopy Gateways"),
+    ("10 11 12 > 10 12", "plan", "Independent Arrivals Remove Quorum Connected OtherCopy Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12", "single", "Independent Remove Quorum Connected? OtherCopy Gateways"),
+    ("10 11 12 > 10 11", "channel update", "Independent Remove Connected? OtherCopy Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12", "channel update", "Independent Remove Quorum? Connected? OtherCopy Gateways"),
     // A move.
     ("10 11 12 > 10 11 12@20", "single", "Independent Move Quorum Gateways"),
     ("10 11 12 > 10 11 12@20", "plan", "Independent Own(a:20) Arrivals Move Quorum Gateways"),
@@ -29,12 +29,12 @@ const TABLE: &[(&str, &str, &str)] = &[
     ("10 11 12 > 10 11 13@12", "plan", "Independent Arrivals Rekey Quorum"),
     ("bft 10 11 12 13 > bft 10 11 12 14@13", "plan", "Independent Joined(a:13) Arrivals Rekey Quorum"),
     // Another node gets a consenter's ID.
-    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Replace Quorum Gateways"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "Independent Joined(a:14) Arrivals Replace Quorum Gateways"),
-    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Replace Quorum? Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "single", "Independent Replace Quorum OtherCopy Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "plan", "Independent Joined(a:14) Arrivals Replace Quorum OtherCopy Gateways"),
+    ("bft 10 11 12 13 > bft 10 11 12 14", "channel update", "Independent Replace Quorum? OtherCopy Gateways"),
     // A migration.
-    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? Gateways"),
-    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft Gateways"),
+    ("10 11 12 13 > bft 10 11 12 13", "single", "ReadyForBft? EnvelopesFitBft Gateways"),
+    ("10 11 12 13 > bft 10 11 12 13", "plan", "ReadyForBft EnvelopesFitBft Gateways"),
 ];
 
 /// Names a node's change by its kind.
