@@ -3,6 +3,12 @@
 
 use std::fmt;
 
+use icu_properties::CodePointSetData;
+use icu_properties::props::{DefaultIgnorableCodePoint, JoinControl, VariationSelector};
+
+/// The Latin, Greek and Cyrillic letters precede this character. They need no joiners or variation selectors.
+const FIRST_JOINING: char = '\u{600}';
+
 /// A character that is probably not what its author intended.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct Lookalike {
@@ -13,10 +19,14 @@ pub struct Lookalike {
     description: (&'static str, &'static str),
 }
 
-/// Whether `character` is invisible, or is white space outside of ASCII.
-fn is_space(character: char) -> bool {
-    matches!(character, '\u{200b}'..='\u{200f}' | '\u{202a}'..='\u{202e}' | '\u{2060}' | '\u{feff}')
-        || (character.is_whitespace() && !character.is_ascii())
+/// Whether `character`, which follows `before`, is invisible or is white space outside of ASCII. Emoji and scripts such
+/// as Persian need some invisible characters.
+fn is_space(before: &str, character: char) -> bool {
+    let is_spelling = before.ends_with(|previous| previous >= FIRST_JOINING)
+        && (CodePointSetData::new::<JoinControl>().contains(character)
+            || CodePointSetData::new::<VariationSelector>().contains(character));
+    let is_invisible = CodePointSetData::new::<DefaultIgnorableCodePoint>().contains(character);
+    !character.is_ascii() && !is_spelling && (is_invisible || character.is_whitespace())
 }
 
 /// Returns the first lookalike in an unquoted value. Quotes and dashes are ordinary text, except at the beginning.
@@ -28,7 +38,7 @@ pub fn find(value: &str) -> Option<Lookalike> {
             (0, '‐'..='―' | '−') => ("a typographic dash", "type - instead"),
             (0, '`') if value.starts_with("```") => ("a Markdown code fence", "delete its line"),
             (_, '\u{a0}' | '\u{202f}') => ("a no-break space", SPACE),
-            _ if !is_space(character) => return None,
+            _ if !is_space(&value[..offset], character) => return None,
             _ if character.is_whitespace() => ("a non-ASCII space", SPACE),
             _ => ("an invisible character", "delete it"),
         };
@@ -44,7 +54,7 @@ pub fn find(value: &str) -> Option<Lookalike> {
 pub fn find_at_ends(value: &str) -> Option<Lookalike> {
     let mut characters = value.char_indices();
     let mut ends = [characters.next(), characters.next_back()].into_iter().flatten();
-    let (offset, _) = ends.find(|(_, character)| is_space(*character))?;
+    let (offset, _) = ends.find(|&(offset, character)| is_space(&value[..offset], character))?;
     find(&value[offset..]).map(|found| Lookalike { offset, ..found })
 }
 
@@ -68,10 +78,21 @@ mod tests {
             ("--channel\u{a0}trade", 9, "a no-break space (U+00A0)"),
             ("-\u{3000}a", 1, "a non-ASCII space (U+3000)"),
             ("trade\u{200e}", 5, "an invisible character (U+200E)"),
+            ("Bank\u{ad}MSP", 4, "an invisible character (U+00AD)"),
+            ("\u{2068}Bank\u{2069}", 0, "an invisible character (U+2068)"),
+            ("Bank\u{3164}", 4, "an invisible character (U+3164)"),
+            ("Café\u{200d}", 5, "an invisible character (U+200D)"),
         ] {
             let found = find(value).unwrap();
             assert_eq!(found.offset, offset, "{value:?}");
             assert!(found.to_string().starts_with(name), "{found}");
+        }
+    }
+
+    #[test]
+    fn joiners_that_a_spelling_needs_are_accepted() {
+        for value in ["می\u{200c}رود", "👩\u{200d}💻", "❤\u{fe0f}"] {
+            assert_eq!(find(value).or(find_at_ends(value)), None, "{value:?}");
         }
     }
 
