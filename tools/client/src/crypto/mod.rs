@@ -169,7 +169,7 @@ pub struct CaSpec {
 }
 
 /// The attributes shared by all subjects in an organisation. Empty attributes are omitted.
-#[derive(Clone, Debug)]
+#[derive(Clone, Debug, Default)]
 pub struct SubjectSpec {
     /// Country (C).
     pub country: String,
@@ -183,20 +183,6 @@ pub struct SubjectSpec {
     pub street_address: String,
     /// Postal code.
     pub postal_code: String,
-}
-
-impl Default for SubjectSpec {
-    /// cryptogen's defaults.
-    fn default() -> Self {
-        Self {
-            country: "US".into(),
-            province: "California".into(),
-            locality: "San Francisco".into(),
-            organizational_unit: String::new(),
-            street_address: String::new(),
-            postal_code: String::new(),
-        }
-    }
 }
 
 /// Describes an orderer or a peer.

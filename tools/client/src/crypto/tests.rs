@@ -44,6 +44,20 @@ fn validity_is_whole_minutes_backdated_by_five() {
 }
 
 #[test]
+fn certificates_state_no_location_by_default() {
+    let tree = org("a.test").files(SystemTime::now()).unwrap();
+    let blocks = tree.files().filter_map(|(_, text, _)| ::pem::parse(text).ok());
+    let certificates: Vec<_> = blocks.filter(|block| block.tag() == "CERTIFICATE").collect();
+    assert!(!certificates.is_empty());
+    for block in certificates {
+        let (_, certificate) = X509Certificate::from_der(block.contents()).unwrap();
+        let subject = certificate.subject();
+        let location = subject.iter_country().chain(subject.iter_state_or_province());
+        assert_eq!(location.chain(subject.iter_locality()).count(), 0, "{subject}");
+    }
+}
+
+#[test]
 fn existing_files_are_never_replaced() {
     let root = tempfile::tempdir().unwrap();
     let now = SystemTime::now();

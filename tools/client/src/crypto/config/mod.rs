@@ -104,15 +104,24 @@ fn organisation(cursor: &Cursor<'_>, kind: OrgKind) -> Result<OrgSpec, YamlError
 }
 
 fn ca_spec(org: &Cursor<'_>, domain: &str) -> Result<CaSpec, YamlError> {
+    // cryptogen's defaults.
+    let default = SubjectSpec {
+        country: "US".into(),
+        province: "California".into(),
+        locality: "San Francisco".into(),
+        ..SubjectSpec::default()
+    };
     let Some(cursor) = org.get("CA")? else {
-        return Ok(OrgSpec::new(OrgKind::Peer, domain, KeyType::P256).ca);
+        return Ok(CaSpec {
+            subject: default,
+            ..OrgSpec::new(OrgKind::Peer, domain, KeyType::P256).ca
+        });
     };
     let mut entry = NodeEntry::read(&cursor)?;
     if entry.hostname.is_empty() {
         "ca".clone_into(&mut entry.hostname);
     }
     let common_name = entry.common_name(domain)?;
-    let default = SubjectSpec::default();
     let part =
         |key, default: String| text(&cursor, key).map(|text| if text.is_empty() { default } else { text });
     Ok(CaSpec {
