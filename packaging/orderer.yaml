@@ -284,6 +284,7 @@ Metrics:
 # The REST API for joining, listing, updating and removing channels.
 Admin:
   # The listen address. On loopback and without TLS, only the node's user and root are served.
+  # Another address needs TLS, or the variable ORDAIN_ADMIN_FIREWALLED=true.
   ListenAddress: 127.0.0.1:9443
   TLS:
     # Enables TLS.

@@ -235,7 +235,12 @@ fn announce(config: &Config) {
         env!("CARGO_PKG_VERSION"),
         lines.join("\n")
     );
-    for warning in &config.warnings {
+    for warning in config
+        .warnings
+        .iter()
+        .cloned()
+        .chain(config.local_access_warning())
+    {
         tracing::warn!("{warning}");
     }
     if key_file::is_open(&config.account_key) {

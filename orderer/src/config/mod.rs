@@ -238,8 +238,10 @@ pub struct FileLedger {
 pub struct Admin {
     /// Default `127.0.0.1:9443`.
     pub listen: Listen,
-    /// With TLS, a verified client certificate is required. If `None`, access is unauthenticated.
+    /// With TLS, a verified client certificate is required.
     pub tls: Option<ServerTls>,
+    /// Whether the operator states that only administrators can reach the address.
+    pub is_firewalled: bool,
 }
 
 /// Section `Operations`: the listener for health probes, the logging spec and metrics.
@@ -293,7 +295,18 @@ impl Config {
             let warning = format!("connections to other orderers ignore HTTPS_PROXY, because {error}");
             config.warnings.push(warning);
         }
+        config.warnings.extend(config.local_access_warning());
         Ok(config)
+    }
+
+    /// Returns a warning if listeners rely on identifying local clients, and this system cannot.
+    fn local_access_warning(&self) -> Option<String> {
+        let is_admin_local = self.admin.tls.is_none() && self.admin.listen.is_loopback();
+        let sections = [
+            (is_admin_local && self.participation.is_enabled).then_some("Admin.TLS"),
+            self.operations.tls.is_none().then_some("Operations.TLS"),
+        ];
+        http_server::access::lookup_warning(&sections.into_iter().flatten().collect::<Vec<_>>())
     }
 
     /// Like [`read`](Self::read), but takes the file's text, and ignores the data directory's layout. `file` appears in
@@ -312,11 +325,7 @@ impl Config {
         key_variables.remove(fabric_volume::VERSION_VARIABLE);
         let values = keys::TABLE.read(file, text, &key_variables)?;
         let invalid = |problems| SettingsError::invalid(file, problems);
-        // The environment states this, because it depends on the deployment.
-        let is_firewalled = environment
-            .get("ORDAIN_OPERATIONS_FIREWALLED")
-            .is_some_and(|value| value == "true");
-        let config = assemble::config(file, &values, is_firewalled).map_err(invalid)?;
+        let config = assemble::config(file, &values, environment).map_err(invalid)?;
         Ok((config, values))
     }
 }

@@ -1,5 +1,6 @@
 //! Opens the listeners.
 
+use std::net::IpAddr;
 use std::path::PathBuf;
 use std::sync::Arc;
 
@@ -241,7 +242,7 @@ pub(super) async fn start_admin(
     );
     let incoming = listen(listener, &config.admin.listen, acceptor.clone(), bounds).await?;
     let address = incoming.local_addr();
-    let router = admin_router(config, address, manager, keys);
+    let router = admin_router(config, admin_access(config, address.ip())?, manager, keys);
     let serving = Task::permanent("admin listener").spawn(http1::serve(incoming, router, stop));
     Ok(RunningListener {
         name: listener,
@@ -252,24 +253,29 @@ pub(super) async fn start_admin(
     })
 }
 
-fn admin_router(
-    config: &Config,
-    address: std::net::SocketAddr,
-    manager: &Arc<Manager>,
-    keys: Arc<KeyRotation>,
-) -> Router {
+fn admin_router(config: &Config, access: Access, manager: &Arc<Manager>, keys: Arc<KeyRotation>) -> Router {
     let router = if config.participation.is_enabled {
         let registrar = Arc::new(Participation(Arc::clone(manager)));
         admin::router(registrar, config.participation.request_body_bytes_max).merge(admin::keys::router(keys))
     } else {
         admin::routes::disabled()
     };
-    let mut access = Access::new("Admin.TLS", &config.admin.listen);
-    // Fabric's tools rely on a listener that the operator has exposed without TLS.
-    if !address.ip().to_canonical().is_loopback() {
-        access = access.for_any_caller();
-    }
     router.layer(middleware::from_fn_with_state(access, access::enforce))
+}
+
+/// Returns the access rule of an admin listener that is bound to `ip`, or fails if it would be open by accident.
+pub(crate) fn admin_access(config: &Config, ip: IpAddr) -> Result<Access, RunError> {
+    let admin = &config.admin;
+    let access = Access::new("Admin.TLS", &admin.listen);
+    if ip.to_canonical().is_loopback() {
+        return Ok(access);
+    }
+    let is_protected = admin.tls.is_some() || admin.is_firewalled || !config.participation.is_enabled;
+    // After a takeover, the operator's tools rely on the listener that Fabric has served.
+    if is_protected || config.fabric.is_some() {
+        return Ok(access.for_any_caller());
+    }
+    Err(RunError::ExposedAdmin(admin.listen.to_string()))
 }
 
 fn bounds(listener: &'static str, limits: &Limits, metrics: &Metrics) -> Bounds {

@@ -81,6 +81,7 @@ use operations::{Loggers, Operations};
 use signals::Signals;
 
 pub use http_server::{guarded, http2 as connections};
+pub(crate) use listeners::admin_access;
 pub use node::Node;
 
 /// How long tasks may run after everything else has stopped.
@@ -133,6 +134,12 @@ pub enum RunError {
     /// The TLS files for outgoing calls are invalid.
     #[error("invalid TLS configuration for calls to other orderers: {0}")]
     ClusterTls(Box<TlsError>),
+    #[error(
+        "Admin.ListenAddress is {0} without TLS, so other machines could read blocks and remove channels; enable \
+         Admin.TLS, or listen on 127.0.0.1. If a firewall admits only administrators, set the variable \
+         ORDAIN_ADMIN_FIREWALLED=true"
+    )]
+    ExposedAdmin(String),
     #[error("cannot listen on {address} ({listener}): {source}")]
     Listen {
         listener: &'static str,

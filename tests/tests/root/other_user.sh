@@ -41,11 +41,19 @@ responds 403 "${other[@]}" curl $operations/logspec --request PUT --data '{"spec
 responds 204 "${own[@]}" curl $operations/logspec --request PUT --data '{"spec":"info"}'
 for path in healthz 'readyz?verbose' metrics; do eventually responds 200 "${other[@]}" curl "$operations/$path"; done
 
+# In a user namespace that maps no user, the owner of a socket cannot be determined.
+check() { env --chdir orderer1 ORDERER_ADMIN_TLS_ENABLED=false "${own[@]}" "$@" orderer config check; }
+[[ $(check) != *'cannot be determined'* && $(check unshare --user) == *'cannot be determined'*'mutual TLS in Admin.TLS'* ]]
+
 start_node ORDERER_CHANNELPARTICIPATION_ENABLED=false
 responds 503 curl "$channels/mychannel" --request DELETE
 responds 503 curl $admin/participation/v1/keys
 
-start_node ORDERER_ADMIN_LISTENADDRESS=0.0.0.0:7353 ORDERER_OPERATIONS_LISTENADDRESS=0.0.0.0:7354
+kill "$node" && wait "$node" && node=
+refusal=$(! timeout 5m env --chdir orderer1 ORDERER_ADMIN_{TLS_ENABLED=false,LISTENADDRESS=0.0.0.0:7353} "${own[@]}" orderer 2>&1)
+[[ $refusal == *ORDAIN_ADMIN_FIREWALLED=true* ]]
+
+start_node ORDAIN_ADMIN_FIREWALLED=true ORDERER_ADMIN_LISTENADDRESS=0.0.0.0:7353 ORDERER_OPERATIONS_LISTENADDRESS=0.0.0.0:7354
 responds 200 "${other[@]}" curl "$channels/mychannel" --header 'Host: orderer.example'
 responds 403 "${other[@]}" curl $operations/logspec --request PUT --data '{"spec":"fatal"}'
 

@@ -95,7 +95,11 @@ fn check_stopped(config: &Config, failure: &Failure) -> Vec<Finding> {
 
 fn check_settings(config: &Config) -> Vec<Finding> {
     let location = config.file.display().to_string();
-    let warnings = config.warnings.iter();
+    let warnings = config
+        .warnings
+        .iter()
+        .cloned()
+        .chain(config.local_access_warning());
     let warnings = warnings.map(|warning| Finding::warning(Code::AgentSetting, &location, warning));
     let file = config.account_key.display().to_string();
     let key = match owner::read_key(config) {

@@ -142,6 +142,21 @@ impl Config {
         }
         Ok(config)
     }
+
+    /// Returns a warning if listeners rely on identifying local clients, and this system cannot.
+    pub(crate) fn local_access_warning(&self) -> Option<String> {
+        let has_open_gateway =
+            |channel: &ChannelConfig| channel.relay.gateway.is_some() && channel.relay.gateway_tls.is_none();
+        let sections = [
+            (!self.api.tls.as_ref().is_some_and(|tls| tls.client_auth_required)).then_some("API.TLS"),
+            self.operations.tls.is_none().then_some("Operations.TLS"),
+            self.channels
+                .iter()
+                .any(has_open_gateway)
+                .then_some("Relay.Gateway.TLS"),
+        ];
+        http_server::access::lookup_warning(&sections.into_iter().flatten().collect::<Vec<_>>())
+    }
 }
 
 impl ChannelConfig {

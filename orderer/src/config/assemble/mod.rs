@@ -8,7 +8,7 @@ mod protection;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use ::settings::{Assembly, Problem, Values};
+use ::settings::{Assembly, Environment, Problem, Values};
 use hsm::Pkcs11Config;
 
 use super::{
@@ -22,7 +22,13 @@ use protection::{disk_guard, throttling};
 const SEGMENT_BYTES: std::ops::RangeInclusive<u64> = 4 << 10..=1 << 30;
 
 /// Builds the configuration, or reports all problems.
-pub(super) fn config(file: &Path, values: &Values, is_firewalled: bool) -> Result<Config, Vec<Problem>> {
+pub(super) fn config(
+    file: &Path,
+    values: &Values,
+    environment: &Environment,
+) -> Result<Config, Vec<Problem>> {
+    // The environment states this, because it depends on the deployment, and Fabric refuses unknown keys.
+    let is_set = |variable| environment.get(variable).is_some_and(|value| value == "true");
     let mut assembly = Assembly::new(values);
     let ledger = ledger(&mut assembly, file);
     let config = Config {
@@ -31,8 +37,8 @@ pub(super) fn config(file: &Path, values: &Values, is_firewalled: bool) -> Resul
         consensus: consensus(&mut assembly, &ledger),
         ledger,
         fabric: None,
-        admin: admin(&mut assembly),
-        operations: operations(&mut assembly, is_firewalled),
+        admin: admin(&mut assembly, is_set("ORDAIN_ADMIN_FIREWALLED")),
+        operations: operations(&mut assembly, is_set("ORDAIN_OPERATIONS_FIREWALLED")),
         metrics: self::metrics::metrics(&mut assembly),
         participation: participation(&mut assembly),
         debug: debug(&assembly),
@@ -256,7 +262,7 @@ fn debug(assembly: &Assembly<'_>) -> Debug {
     }
 }
 
-fn admin(assembly: &mut Assembly<'_>) -> Admin {
+fn admin(assembly: &mut Assembly<'_>, is_firewalled: bool) -> Admin {
     let tls = assembly.tls("Admin.TLS");
     if tls.as_ref().is_some_and(|tls| !tls.client_auth_required) {
         let what = "Admin.TLS.Enabled is true, so Admin.TLS.ClientAuthRequired must be true as well: otherwise, anyone \
@@ -264,13 +270,21 @@ fn admin(assembly: &mut Assembly<'_>) -> Admin {
         assembly.problem("Admin.TLS.ClientAuthRequired", what);
     }
     let listen = assembly.listen("Admin.ListenAddress");
-    if tls.is_none() && !listen.is_loopback() && assembly.values.flag("ChannelParticipation.Enabled") {
+    if tls.is_none()
+        && !is_firewalled
+        && !listen.is_loopback()
+        && assembly.values.flag("ChannelParticipation.Enabled")
+    {
         assembly.warn(format!(
             "Admin.TLS.Enabled is false and Admin.ListenAddress is {listen}: anyone who can reach that \
              address can read blocks, and add, prune and remove channels"
         ));
     }
-    Admin { listen, tls }
+    Admin {
+        listen,
+        tls,
+        is_firewalled,
+    }
 }
 
 fn participation(assembly: &mut Assembly<'_>) -> ChannelParticipation {

@@ -19,12 +19,13 @@ use super::resources;
 use super::takeover;
 use crate::cluster::Cluster;
 use crate::cluster::catchup::Puller;
+use crate::config::fabric_volume::OWN_LOG;
 use crate::config::{Config, Environment, Listen, ServerTls};
 use crate::multichannel::manager::system::bootstrap;
 use crate::server::expiry::files;
 use crate::server::foreign::{self, ForeignError};
 use crate::server::local_msp::{self, LocalMspError};
-use crate::server::tls_files;
+use crate::server::{admin_access, tls_files};
 use crate::tls::{Acceptor, OwnPairs, TlsError};
 
 /// Folders in `FileLedger.Location` that the node opens at startup. Any of them may belong to another user.
@@ -36,6 +37,7 @@ pub(in crate::tools) fn conditions(config: &Config, environment: &Environment) -
     findings.extend(log_format(environment));
     findings.extend(identity(config));
     findings.extend(listeners(config));
+    findings.extend(exposed_admin(config));
     findings.push(calls(config));
     findings.extend(folders(config));
     findings.extend(takeover::problems(config));
@@ -221,6 +223,12 @@ fn listeners(config: &Config) -> Vec<Finding> {
     findings
 }
 
+fn exposed_admin(config: &Config) -> Option<Finding> {
+    let address = resources::resolve(&config.admin.listen).ok()??;
+    let error = admin_access(config, address.ip()).err()?;
+    Some(problem(Code::InvalidSetting, error.to_string()))
+}
+
 fn clash(first: &Listener<'_>, second: &Listener<'_>) -> Option<Finding> {
     if !resources::overlap(first.listen, second.listen) {
         return None;
@@ -280,6 +288,8 @@ fn folders(config: &Config) -> Vec<Finding> {
             .iter()
             .filter_map(|folder| resources::unusable("FileLedger.Location", folder)),
     );
+    let log = consensus.wal_dir.join(OWN_LOG);
+    findings.extend(resources::unusable_with_files("Consensus.WALDir", &log));
     let changes_owner = config
         .fabric
         .as_ref()

@@ -15,11 +15,28 @@ use crate::server::disk_guard::free_bytes;
 
 /// Returns a problem if `folder`, which is under the folder set by `key`, exists but cannot be used.
 pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
-    if !folder.exists() {
+    if !is_present(folder) {
         return None;
     }
     let finding = self::folder(key, folder);
     (finding.severity == Severity::Problem).then_some(finding)
+}
+
+/// Returns a problem if `folder` or one of its files exists but cannot be read and written.
+pub(super) fn unusable_with_files(key: &str, folder: &Path) -> Option<Finding> {
+    let unusable_file = |file: std::fs::DirEntry| {
+        let path = file.path();
+        // A running node deletes files.
+        let error = access(&path, Access::READ_OK | Access::WRITE_OK)
+            .err()
+            .filter(|_| is_present(&path))?;
+        let text = format!(
+            "{key}: the current user cannot write to {}: {error}",
+            path.display()
+        );
+        Some(problem(Code::FolderUnusable, text))
+    };
+    unusable(key, folder).or_else(|| folder.read_dir().ok()?.flatten().find_map(unusable_file))
 }
 
 /// Checks whether this process can write to or create `folder`, which is configured by `key`.
@@ -108,12 +125,17 @@ fn existing(folder: &Path) -> Option<&Path> {
             one
         }
     });
-    above.into_iter().find(|one| one.exists())
+    above.into_iter().find(|one| is_present(one))
+}
+
+/// Whether `path` exists, or is a dangling link, in whose place no folder can be created.
+fn is_present(path: &Path) -> bool {
+    path.symlink_metadata().is_ok()
 }
 
 /// Returns the address that a listener would use: the first one of its host that belongs to this machine, or else the
 /// first one.
-fn resolve(listen: &Listen) -> io::Result<Option<SocketAddr>> {
+pub(super) fn resolve(listen: &Listen) -> io::Result<Option<SocketAddr>> {
     let all: Vec<_> = listen.target().to_socket_addrs()?.collect();
     let local = all.iter().find(|at| TcpListener::bind((at.ip(), 0)).is_ok());
     Ok(local.or(all.first()).copied())

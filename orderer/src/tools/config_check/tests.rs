@@ -231,6 +231,21 @@ fn unusable_data_subfolder_is_reported() {
 }
 
 #[test]
+fn unusable_log_is_reported() {
+    for (dangling_link, expected) in [
+        ("wal", "is not a directory"),
+        ("wal/.raft-engine", "is not a directory"),
+        ("wal/.raft-engine/LOCK", "the current user cannot write"),
+    ] {
+        let world = World::good("");
+        let link = world.path().join("data/etcdraft").join(dangling_link);
+        fs::create_dir_all(link.parent().expect("a parent")).expect("a folder");
+        std::os::unix::fs::symlink(world.path().join("unmounted/wal"), link).expect("a link");
+        assert_reported(&world.check(), Severity::Problem, expected);
+    }
+}
+
+#[test]
 fn missing_ca_files_warn_without_preventing_startup() {
     let world = World::good("").with("ORDERER_GENERAL_TLS_ROOTCAS", "[/no/such/ca.crt]");
     let report = world.check();
@@ -320,6 +335,24 @@ fn wildcard_or_another_name_of_a_listeners_address_is_a_problem() {
         let text = report.text();
         assert_eq!(text.contains("cannot both listen"), clashes, "{text}");
         assert_eq!(report.would_start(), !clashes, "{text}");
+    }
+}
+
+#[test]
+fn exposed_admin_listener_without_tls_needs_a_setting() {
+    for (address, variable, value, starts) in [
+        ("0.0.0.0:0", "ORDAIN_OPERATIONS_FIREWALLED", "true", false),
+        (":0", "ORDAIN_ADMIN_FIREWALLED", "false", false),
+        ("0.0.0.0:0", "ORDAIN_ADMIN_FIREWALLED", "true", true),
+        ("0.0.0.0:0", "ORDERER_FILELEDGER_FABRICDATA", "take-over", true),
+        ("0.0.0.0:0", "ORDERER_CHANNELPARTICIPATION_ENABLED", "false", true),
+        ("127.1:0", "ORDAIN_ADMIN_FIREWALLED", "false", true),
+    ] {
+        let world = World::good("").with("ORDERER_ADMIN_LISTENADDRESS", address);
+        let report = world.with(variable, value).check();
+        let text = report.text();
+        assert_eq!(report.would_start(), starts, "{address} {variable}: {text}");
+        assert_eq!(text.contains("ORDAIN_ADMIN_FIREWALLED=true"), !starts, "{text}");
     }
 }
 

@@ -1,6 +1,8 @@
 //! Identifies the client of a connection.
 
+use std::net::{Ipv4Addr, TcpListener};
 use std::sync::LazyLock;
+use std::time::Duration;
 use std::{fmt, fs, io};
 
 use tokio::net::TcpStream;
@@ -8,6 +10,8 @@ use tokio::net::TcpStream;
 #[cfg(target_os = "linux")]
 use super::socket_owner::user_of_client;
 
+/// A loopback connection succeeds immediately, unless a firewall drops its packets.
+const CONNECT_TIMEOUT: Duration = Duration::from_millis(200);
 const ROOT: u32 = 0;
 /// Linux reports this ID for every user that the process's user namespace does not map.
 const OVERFLOW_USER: u32 = 65534;
@@ -35,6 +39,17 @@ impl Caller {
     /// Identifies a client that has no verified certificate.
     pub(crate) fn from_socket(stream: &TcpStream) -> Self {
         Self::look_up(stream).unwrap_or_else(|error| Self::Unknown(error.to_string()))
+    }
+
+    /// Identifies this process as the client of a loopback connection, which shows whether the system supports the lookup.
+    pub(super) fn from_own_connection() -> io::Result<Self> {
+        let listener = TcpListener::bind((Ipv4Addr::LOCALHOST, 0))?;
+        let client = std::net::TcpStream::connect_timeout(&listener.local_addr()?, CONNECT_TIMEOUT)?;
+        let own = rustix::process::geteuid().as_raw();
+        Ok(match user_of_client(client.local_addr()?, client.peer_addr()?) {
+            Ok(user) => Self::from_user(user, own, || *MAPS_ALL_USERS),
+            Err(error) => Self::Unknown(error.to_string()),
+        })
     }
 
     fn look_up(stream: &TcpStream) -> io::Result<Self> {

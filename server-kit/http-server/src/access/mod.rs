@@ -45,9 +45,9 @@ pub struct Access {
 #[derive(Debug, thiserror::Error)]
 pub enum Refusal {
     #[error(
-        "access denied: {caller}, and without mutual TLS this listener serves only its own user and root; next: run \
-         the client as one of them on the server's machine, or enable mutual TLS in {tls_section} and give the \
-         client a certificate"
+        "access denied: {caller}, and without mutual TLS this listener serves only its own user and root; next: \
+         {}enable mutual TLS in {tls_section} and give the client a certificate",
+        local_advice(.caller)
     )]
     Caller {
         caller: Caller,
@@ -59,6 +59,28 @@ pub enum Refusal {
         "access denied: the request comes from a web page of another origin; next: use a non-browser client"
     )]
     Origin,
+}
+
+fn local_advice(caller: &Caller) -> &'static str {
+    match caller {
+        Caller::OtherUser | Caller::Remote => "run the client as one of them on the server's machine, or ",
+        Caller::Unknown(_) | Caller::Certified | Caller::Owner => "",
+    }
+}
+
+/// Returns a warning if this system cannot identify local clients. `tls_sections` names the listeners that rely on it.
+pub fn lookup_warning(tls_sections: &[&str]) -> Option<String> {
+    if tls_sections.is_empty() {
+        return None;
+    }
+    let Ok(Caller::Unknown(cause)) = Caller::from_own_connection() else {
+        return None;
+    };
+    Some(format!(
+        "the user of a local client cannot be determined on this system ({cause}), so without mutual TLS even this \
+         user and root will be denied access; enable mutual TLS in {}",
+        tls_sections.join(" and ")
+    ))
 }
 
 impl Access {

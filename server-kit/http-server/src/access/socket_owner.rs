@@ -61,6 +61,9 @@ fn query(request: &[u8]) -> io::Result<InetResponseHeader> {
         .payload
     {
         NetlinkPayload::InnerMessage(SockDiagMessage::InetResponse(socket)) => Ok(socket.header),
+        NetlinkPayload::Error(error) if error.to_io().kind() == io::ErrorKind::NotFound => {
+            Err(io::Error::other("no socket matches the connection"))
+        }
         NetlinkPayload::Error(error) => Err(error.to_io()),
         _ => Err(io::ErrorKind::InvalidData.into()),
     }

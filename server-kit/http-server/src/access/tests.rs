@@ -105,6 +105,13 @@ fn certificate_admits_a_proxy_but_no_cross_site_request() {
 }
 
 #[test]
+fn unknown_user_is_advised_only_to_use_mutual_tls() {
+    let advice = |caller| check(&access(), caller, &[OWN]).unwrap_err().to_string();
+    assert!(advice(Caller::OtherUser).contains("next: run the client"));
+    assert!(advice(Caller::Unknown(String::new())).contains("next: enable mutual TLS in API.TLS"));
+}
+
+#[test]
 fn hosts_file_defines_its_names_but_not_its_comments() {
     let file = "127.0.1.1\tnode Orderer.example # old.example\n#127.0.0.1 gone.example\n";
     let defined = [
@@ -187,6 +194,19 @@ mod sockets {
             let caller = Caller::from_socket(&server);
             assert!(matches!(caller, Caller::Unknown(_)), "{caller:?}");
         }
+    }
+
+    #[test]
+    fn working_lookup_causes_no_warning() {
+        assert_eq!(Caller::from_own_connection().unwrap(), Caller::Owner);
+        assert_eq!(lookup_warning(&["API.TLS"]), None);
+    }
+
+    #[test]
+    fn missing_socket_is_not_reported_as_a_missing_file() {
+        let address = SocketAddr::from(([127, 0, 0, 1], 0));
+        let error = socket_owner::user_of_client(address, address).unwrap_err();
+        assert!(error.to_string().contains("no socket matches"), "{error}");
     }
 
     #[test]
