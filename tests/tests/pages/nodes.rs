@@ -138,29 +138,30 @@ fn dead_bft_node_is_replaced_and_auditor_gets_one() {
 fn replace_at_the_same_address_and_revoke(consensus: &str, steps: usize) {
     let setup = format!("found {consensus}; select_node 1 $(spare 1); systemctl stop orderer");
     let mut book = open(4, &setup);
+    book.run("mv orderer1 ../lost");
     book.follow(TAKE_OVER, 1);
     book.run("select_node 2 $NODE; systemctl start orderer");
     let written = book.follow(TAKE_OVER, 2);
-    assert!(written.contains("last step"), "{written}");
+    assert!(!written.contains("last step"), "{written}");
     assert!(
         written.contains(&format!("mychannel, step 1 of {steps}:")),
         "{written}"
     );
     sign_and_submit(&mut book, REMOVE, 2);
-    book.run("MSP_ID=bank; select_node 1 $NODE");
-    book.follow(REMOVE, 3);
     book.verify(REMOVE, 4);
-    book.run("echo x | refused revoked ordain broadcast --msp orderer1/msp");
+    book.run("echo x | refused 'revoked\\|FORBIDDEN' ordain broadcast --msp ../lost/msp");
+    book.run("MSP_ID=bank; NODE_DIR=../lost");
+    book.follow(REMOVE, 3);
 }
 
 #[test]
 fn member_replaces_a_node_at_its_address_and_revokes_it() {
-    replace_at_the_same_address_and_revoke("etcdraft", 2);
+    replace_at_the_same_address_and_revoke("etcdraft", 3);
 }
 
 #[test]
 fn bft_node_is_replaced_at_its_address_in_one_update() {
-    replace_at_the_same_address_and_revoke("bft", 1);
+    replace_at_the_same_address_and_revoke("bft", 2);
 }
 
 #[test]
@@ -174,6 +175,11 @@ fn one_operator_reuses_an_address_and_moves_but_cannot_copy_a_node() {
 #[test]
 fn newest_consenter_can_be_replaced_at_its_address() {
     open(4, "found_alone; reuse_address").run("reuse_address_again");
+}
+
+#[test]
+fn repeated_replacement_revokes_the_superseded_node() {
+    open(4, "found_alone; replace_without_the_ca_first");
 }
 
 #[test]

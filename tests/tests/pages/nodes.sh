@@ -181,6 +181,22 @@ reuse_address() {
     ordain config update-member --add "$NODE" --yes
     on_node 3
     await_info 'raft member 4'
+    is_revoked orderer3
+}
+
+# The first plan cannot revoke the old node, which is then no longer a consenter.
+replace_without_the_ca_first() {
+    select_node 3 "$(spare 3)"
+    systemctl stop orderer
+    ordain network add-node --address "$NODE" --replace
+    select_node 4 "$NODE"
+    systemctl start orderer
+    mv crypto/ordererOrganizations/*/ca/priv_sk ../offline
+    ordain config update-member --add "$NODE" --yes 2>&1 | grep 'last step'
+    mv ../offline "$(echo crypto/ordererOrganizations/*/ca)/priv_sk"
+    ordain config update-member --add "$NODE" --yes
+    is_revoked orderer3
+    order --msp orderer4/msp --msp-id OrdererMSP
 }
 
 # The node that the newest update has added is replaced too.
@@ -289,8 +305,8 @@ needed_node_cannot_move() {
 # Neither member can ask the other's admin listener.
 last_copy_is_reported() {
     for _ in $(seq 12); do printf '%05000d\n' 0 | ordain broadcast --acknowledge committed; done
-    until ordain channel prune mychannel --older-than 0s > ../pruned 2>&1 && grep 'are pruned' ../pruned; do sleep 0.2; done
-    grep "only one copy .* on $(spare 2)" ../pruned
+    until refused 'only one copy' ordain channel prune mychannel --older-than 0s; do sleep 0.2; done
+    ordain channel prune mychannel --older-than 0s --last-copy | grep 'are pruned'
     for member in bank shop; do
         as_member $member
         refused "only one copy .* on $(spare 2)" ordain doctor

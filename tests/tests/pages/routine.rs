@@ -130,12 +130,16 @@ fn read_only_user_cannot_write_or_endorse() {
 }
 
 #[test]
-#[ignore = "needs openssl"]
+#[ignore = "needs curl and openssl"]
 fn member_renews_a_node_and_gives_it_a_new_key() {
     let mut book = open(3, "found etcdraft 1,2 3; on_node 1; shorten_tls_certificate");
     book.follow("Renew a node's certificates", 1);
     book.run(
         "until ordain doctor > ../doctor.log 2>&1 && ! grep -q expires ../doctor.log; do sleep 0.2; done",
+    );
+    book.run(
+        "mkdir -p ../exposed/tls; for kind in crt key; do cp orderer1/tls/server.$kind ../exposed/tls/client.$kind; done
+         [ $(admits ../exposed) = 2 ]",
     );
     book.follow(NEW_KEYS, 1);
     book.follow(NEW_KEYS, 2);
@@ -144,7 +148,7 @@ fn member_renews_a_node_and_gives_it_a_new_key() {
     book.run("as_member bank");
     book.follow(NEW_KEYS, 4);
     book.follow(NEW_KEYS, 5);
-    book.run("order; await_ready");
+    book.run("order; await_ready; until [ $(admits ../exposed) = 0 ]; do sleep 0.2; done");
     book.follow("Refresh a connection file", 0);
 }
 
@@ -250,10 +254,12 @@ fn renew(mut book: Runbook, bank_nodes: &[u32]) {
     book.run("order; move_to_day 400; order; await_ready; on_node 1");
 
     book.follow(OWN_NEW_KEYS, 1);
-    book.run("cp orderer1/tls/server.key ../first.key; sign_requests");
+    book.run("cp orderer1/tls/server.key ../first.key; cp -rL orderer1/msp ../exposed; sign_requests");
     book.follow(OWN_NEW_KEYS, 2);
     rotate(&mut book, 1);
     book.run("refused differ cmp orderer1/tls/server.key ../first.key");
+    book.follow(OWN_NEW_KEYS, 4);
+    book.run("refused \"$REVOKED\" write_as connection.json --msp ../exposed; order; await_ready");
 
     book.run("move_to_day 800; ordain crypto renew --csr --new-key; sign_requests");
     assert!(book.repeat(OWN_NEW_KEYS, 2).contains("run this command again"));

@@ -72,9 +72,14 @@ impl Directory {
         }))
     }
 
-    /// Updates the files that follow from the users' certificates: the CAs' copies, and the nodes' administrators.
+    /// Updates the files that follow from the certificates: the CAs' copies, and the nodes' administrators.
     pub(crate) fn refresh(&self) -> Result<(), Failure> {
         self.users()?.iter().flatten().try_for_each(Slot::update_copy)?;
+        for name in &self.org.nodes {
+            self.node_slots(name, Vec::new())
+                .iter()
+                .try_for_each(Slot::update_copy)?;
+        }
         for file in self.write_administrators()? {
             cli::note!(
                 "next: copy {} to the tls directory on the node's machine",

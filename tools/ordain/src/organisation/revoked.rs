@@ -95,7 +95,8 @@ impl Directory {
             let is_entry =
                 |own: Arc<Certificate>| has_same_key(own.to_pem().as_bytes(), &entry.server_tls_cert);
             if tls.latest().ok().flatten().is_some_and(is_entry) {
-                found.extend(Some(enrolment.certificate.clone()).filter(|file| file.exists()));
+                let current = [&enrolment.certificate, &enrolment.copy];
+                found.extend(current.into_iter().find(|file| file.exists()).cloned());
                 found.extend(enrolment.certificate_backups()?);
             }
         }

@@ -57,7 +57,7 @@ pub(crate) struct Slot {
     pub(crate) ca: CaKind,
     /// The [`copy`](Self::copy) for a user whose directory was handed over.
     pub(crate) certificate: PathBuf,
-    /// Stays when a user's directory is handed over.
+    /// Stays when a user's directory is handed over, or a node's directory is lost.
     pub(crate) copy: PathBuf,
     pub(crate) key: PathBuf,
     pub(crate) request: PathBuf,
@@ -159,10 +159,11 @@ impl Directory {
     }
 
     fn slot(&self, name: &str, usage: Usage, is_node: bool) -> Slot {
-        let (holder, side) = if is_node {
-            (self.paths.node(name), "server")
+        let issued = self.paths.root().join(ISSUED);
+        let (holder, side, copies) = if is_node {
+            (self.paths.node(name), "server", issued.join("nodes"))
         } else {
-            (self.paths.root().join("users").join(name), "client")
+            (self.paths.root().join("users").join(name), "client", issued)
         };
         let (ca, certificate, key) = match usage {
             Usage::Enrolment(_) => (
@@ -179,10 +180,7 @@ impl Directory {
                 usage,
             },
             certificate: holder.join(certificate),
-            copy: self
-                .paths
-                .root()
-                .join(format!("{ISSUED}/{}/{name}{COPY_SUFFIX}", ca.folder())),
+            copy: copies.join(ca.folder()).join(format!("{name}{COPY_SUFFIX}")),
             key: holder.join(key),
             request: self
                 .root

@@ -191,6 +191,9 @@ fn renew_keys(crypto: &Path, certificates: &[PathBuf]) -> Result<Vec<Renewal>, F
         });
     }
     cli::note!("before restarting any of these nodes, run: ordain config rotate");
+    cli::note!(
+        "enrolment keys are unchanged; if one was exposed, see docs/operating/security.md#if-a-key-is-compromised"
+    );
     Ok(renewals)
 }
 
