@@ -26,6 +26,7 @@ mod relay;
 mod replacement;
 mod routine;
 mod runbook;
+mod safeguards;
 mod services;
 mod start;
 mod system_channel;
