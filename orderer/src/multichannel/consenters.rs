@@ -29,10 +29,12 @@ pub struct NodeConsenters {
     pub table: ConsenterTable,
     /// Holds the reason if the Raft log has failed in a way that requires a restart.
     pub log_needs_restart: Arc<OnceLock<String>>,
+    /// The error with which the Raft log has failed to open.
+    pub log_open_error: Option<LogError>,
 }
 
 impl NodeConsenters {
-    /// Opens the consenters' logs. If a log cannot be opened, only the channels that need it are affected. Chains stay
+    /// Opens the consenters' logs. If a log cannot be opened, the node still starts, but is not ready. Chains stay
     /// idle until `serving` is true.
     ///
     /// # Errors
@@ -44,7 +46,7 @@ impl NodeConsenters {
     ) -> Result<Self, OpenLogError> {
         let consensus = &config.consensus;
         let open = || EngineLog::open(&consensus.wal_dir, &consensus.snap_dir);
-        let mut log_needs_restart = Arc::default();
+        let (mut log_needs_restart, mut log_open_error) = (Arc::default(), None);
         let log: Arc<dyn Wal> = match retry_while_locked(open, LogError::is_in_use) {
             Ok(log) => {
                 log_needs_restart = log.needs_restart();
@@ -53,6 +55,7 @@ impl NodeConsenters {
             Err(error) if error.is_shortage() => return Err(error.into()),
             Err(error) => {
                 tracing::error!(target: LOGGER, "the raft log is unusable, so no raft channel will start: {error}");
+                log_open_error = Some(error.clone());
                 Arc::new(BrokenLog(error))
             }
         };
@@ -65,6 +68,7 @@ impl NodeConsenters {
         Ok(Self {
             table: consenters(Some(raft)),
             log_needs_restart,
+            log_open_error,
         })
     }
 }

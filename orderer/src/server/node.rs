@@ -59,6 +59,7 @@ pub struct Node {
     tasks: Tasks,
     /// Set to the failure reason when the raft log can only be repaired by a restart.
     raft_log_needs_restart: Arc<OnceLock<String>>,
+    pub(super) log_open_error: Option<consensus::wal::LogError>,
     /// Chains stay idle until this is true.
     serving: watch::Sender<bool>,
     /// The gRPC health service.
@@ -98,6 +99,7 @@ impl Node {
         let NodeConsenters {
             table,
             log_needs_restart,
+            log_open_error,
         } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogShortage)?;
         let consenters = Arc::new(table);
         let puller = Arc::new(puller.with_consenters(Arc::clone(&consenters)));
@@ -178,6 +180,7 @@ impl Node {
             statsd,
             tasks,
             raft_log_needs_restart: log_needs_restart,
+            log_open_error,
             serving,
             health,
             grpc,

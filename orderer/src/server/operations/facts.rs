@@ -48,6 +48,8 @@ pub(super) struct FactsSource {
     /// Certificates in use. Unset until the node serves.
     own_pairs: OnceLock<OwnPairs>,
     loaded: OnceLock<Arc<LoadedCertificates>>,
+    /// Set if the node serves without its Raft log.
+    pub(super) log_open_error: OnceLock<String>,
     general: General,
     free_bytes_min: u64,
     certificate_warning_time: Duration,
@@ -75,6 +77,7 @@ impl FactsSource {
             ca_files: ca_files.into_iter().collect(),
             loaded: OnceLock::new(),
             own_pairs: OnceLock::new(),
+            log_open_error: OnceLock::new(),
             general: general.clone(),
             free_bytes_min: free_bytes_min(general.disk_guard.as_ref()),
             certificate_warning_time: cluster.certificate_warning_time,
@@ -119,6 +122,7 @@ impl FactsSource {
             hsm_fault: manager
                 .as_ref()
                 .and_then(|manager| manager.node().identity.fault()),
+            log_open_error: self.log_open_error.get().cloned(),
             free_bytes_min: self.free_bytes_min,
             certificates: loaded
                 .iter()

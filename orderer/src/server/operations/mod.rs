@@ -84,6 +84,9 @@ impl Operations {
         self.node
             .source
             .set_loaded(node.own_pairs().clone(), Arc::clone(&node.certificates));
+        if let Some(error) = &node.log_open_error {
+            let _ = self.node.source.log_open_error.set(error.to_string());
+        }
         *self.node.state.write() = NodeState::Serving(Arc::downgrade(node.manager()));
         Task::permanent("lag monitor").spawn(watch_lags(Arc::downgrade(&self.node)));
     }

@@ -7,6 +7,7 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
+use client::status::at_bare_quorum;
 use consensus::{ClusterStatus, Requirements};
 use node_api::participation::stalled;
 use node_api::participation::{Relation, Status as ChannelStatus};
@@ -35,6 +36,8 @@ pub struct Facts {
     pub disk_hang: Option<String>,
     pub descriptor_shortage: Option<&'static str>,
     pub hsm_fault: Option<identity::SignError>,
+    /// The error with which the Raft log has failed to open.
+    pub log_open_error: Option<String>,
     /// A file system with less free space than this causes a warning.
     pub free_bytes_min: u64,
     pub certificates: Vec<Certificate>,
@@ -176,6 +179,14 @@ pub fn evaluate(facts: Facts) -> Report {
                 .descriptor_shortage
                 .map(|reason| Reason::blocking(ReasonCode::OutOfDescriptors, reason)),
         )
+        .chain(facts.log_open_error.map(|error| {
+            Reason::blocking(
+                ReasonCode::Unreadable,
+                format!(
+                    "cannot save envelopes or votes, because the log in Consensus.WALDir is unusable: {error}"
+                ),
+            )
+        }))
         .chain(facts.hsm_fault.map(|fault| {
             Reason::blocking(
                 ReasonCode::HsmFailing,
@@ -448,17 +459,14 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
         return None;
     }
     let verb = if missing.len() == 1 { "does" } else { "do" };
+    let is_bft = Requirements::for_type(&consensus.kind).signature_quorum;
     let consequence = match cluster.active.len().checked_sub(cluster.quorum) {
         None => String::new(), // the channel has stopped, which is reported separately
-        Some(0) => "; if one more node fails, the channel stops".to_owned(),
+        Some(0) => at_bare_quorum(is_bft).to_owned(),
         Some(spare) => format!("; {spare} more can fail without stopping the channel"),
     };
     // Members that collect signatures communicate with each other, not only with the leader.
-    let whom = if Requirements::for_type(&consensus.kind).signature_quorum {
-        "this node"
-    } else {
-        "the leader"
-    };
+    let whom = if is_bft { "this node" } else { "the leader" };
     let text = format!("{} {verb} not answer {whom}{consequence}", missing.join(", "));
     Some(Reason::warning(ReasonCode::MemberMissing, text))
 }

@@ -132,7 +132,8 @@ fn bft_member_names_peers_it_cannot_reach() {
     "BFT".clone_into(&mut consensus.kind);
     assert_eq!(
         evaluate_channel(facts).reasons[0].message,
-        "o3:7050 (member 3) does not answer this node; if one more node fails, the channel stops"
+        "o3:7050 (member 3) does not answer this node; the channel has stopped unless all other members vote, \
+         which only their own status shows"
     );
 }
 
@@ -254,6 +255,7 @@ fn node(stage: Stage) -> Facts {
         disk_hang: None,
         descriptor_shortage: None,
         hsm_fault: None,
+        log_open_error: None,
         free_bytes_min: GIB,
         certificates: vec![certificate(100 * DAY_SECONDS)],
         certificate_warning_time: Duration::from_hours(7 * 24),
