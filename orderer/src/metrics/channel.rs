@@ -50,8 +50,8 @@ pub struct ChannelMetrics {
     is_open: RwLock<bool>,
     /// Metrics of accepted envelopes, by type.
     accepted: [OnceLock<ResponseSeries>; TYPES],
-    /// Exists from the start, so that the first loss is an increase.
-    lost: Counter,
+    /// The lost envelopes. Exists from the start, so that the first loss is an increase.
+    pub lost: Counter,
     deliver: OnceLock<DeliverSeries>,
     raft: OnceLock<RaftSeries>,
     bft: OnceLock<BftSeries>,

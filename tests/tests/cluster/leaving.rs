@@ -1,13 +1,14 @@
 //! The acknowledged envelopes of a node that leaves the consenters, or whose channel is removed (ADR 023).
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::time::{Duration, SystemTime};
 
 use bytes::Bytes;
 use client::config_edit::settings::set_maintenance;
 use client::genesis::ConsensusKind;
 use protos::wire::common::HeaderType;
 use sdk::broadcast::Acknowledge;
+use sdk::envelope::Nonce;
 use tests::fixture::candidate::Program;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::load::{Load, LoadSpec};
@@ -67,8 +68,16 @@ impl Leaving {
     /// Kills the other nodes, and returns envelopes that the node has then acknowledged. The oracle does not require them yet.
     async fn strand(&mut self, kind: HeaderType) -> Vec<Bytes> {
         let signer = self.cluster.signer();
-        let sign = |_| signer.sign(kind, "x".into(), rand::random(), std::time::SystemTime::now());
-        let envelopes: Vec<_> = (0..STRANDED).map(sign).map(|one| one.bytes).collect();
+        let mut nonces: Vec<Nonce> = (0..STRANDED).map(|_| rand::random()).collect();
+        if self.cluster.spec().consensus != ConsensusKind::Bft {
+            nonces[3] = nonces[2]; // an idempotent submission would take one for the other
+        }
+        let sign = |(data, nonce)| {
+            signer
+                .sign(kind, vec![data].into(), nonce, SystemTime::now())
+                .bytes
+        };
+        let envelopes: Vec<_> = std::iter::zip(0_u8.., nonces).map(sign).collect();
         for other in &self.others {
             self.cluster.members[*other].node.kill();
         }
@@ -188,6 +197,27 @@ pub(crate) async fn raft_node_removed_while_down_hands_over_after_maintenance() 
 
 pub(crate) async fn bft_member_removed_while_down_hands_over_after_maintenance() {
     hand_over_after_maintenance(&ClusterSpec::bft(5), Who::Follower).await;
+}
+
+pub(crate) async fn removed_node_hands_over_a_config_update() {
+    let mut leaving = Leaving::start(&raft(), Who::Leader).await;
+    let (node, through) = (leaving.node, leaving.others[0]);
+    let cluster = &mut leaving.cluster;
+    let update = cluster.batch_update(node).await;
+    for other in &leaving.others {
+        cluster.members[*other].node.kill();
+    }
+    assert_eq!(
+        cluster.submit_at(node, Acknowledge::Accepted, update).await,
+        Ok(())
+    );
+    cluster.members[node].node.kill();
+    cluster.launch(&leaving.others);
+    cluster.remove(through, node).await;
+    let removal = cluster.config_block(through).await;
+    cluster.launch(&[node]);
+    leaving.assert_ordered_once(&[]).await;
+    assert_ne!(leaving.cluster.config_block(through).await, removal);
 }
 
 /// The batch timeout delays the hand-over beyond the end of the test.

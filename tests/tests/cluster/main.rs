@@ -210,6 +210,7 @@ fn main() -> ExitCode {
         leaving::bft_leader_removed_under_load_loses_nothing,
         leaving::raft_node_removed_while_down_hands_over_after_maintenance,
         leaving::bft_member_removed_while_down_hands_over_after_maintenance,
+        leaving::removed_node_hands_over_a_config_update,
         leaving::follower_searches_its_blocks_before_it_prunes_them,
         leaving::raft_node_orders_its_saves_after_a_rejoin,
         leaving::bft_member_orders_its_saves_after_a_rejoin,

@@ -15,10 +15,8 @@ mod next_chain;
 mod role;
 
 use std::sync::Arc;
-use std::sync::atomic::Ordering;
 
 use arc_swap::ArcSwap;
-use consensus::meter::ChainMeter as _;
 use consensus::wal::SavedSummary;
 use consensus::{Chain, Member};
 use input::advice::NEXT;
@@ -226,9 +224,13 @@ impl ChainSupport {
         if let Some(log) = self.node.consenters.log() {
             log.take_exits(&self.channel).report(&self.channel, &*meter);
         }
-        if let ChannelRole::Chain { chain, dropped, .. } = &*self.role() {
-            let total = chain.status().dropped;
-            meter.lost(total.saturating_sub(dropped.fetch_max(total, Ordering::Relaxed)));
+        if let ChannelRole::Chain {
+            chain, lost_before, ..
+        } = &*self.role()
+        {
+            meter
+                .lost
+                .raise_to(lost_before.saturating_add(chain.status().dropped));
         }
     }
 
@@ -357,6 +359,12 @@ impl ChainSupport {
             health: Arc::clone(&self.health),
             old_chain: Arc::clone(old_chain),
         })
+    }
+
+    /// Runs `work` unless the channel is closed, and keeps it open meanwhile.
+    pub(super) fn unless_closed<T>(&self, work: impl FnOnce() -> T) -> Option<T> {
+        let is_closed = self.is_closed.lock();
+        (!*is_closed).then(work)
     }
 
     /// Stops the chain or follower. Completes when everything it accepted is durable.

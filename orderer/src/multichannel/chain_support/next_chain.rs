@@ -140,7 +140,7 @@ mod tests {
         Arc::new(ChannelRole::Chain {
             chain: Arc::new(RefusingChain(consensus_type)),
             consensus_type: consensus_type.to_owned(),
-            dropped: 0.into(),
+            lost_before: 0,
         })
     }
 

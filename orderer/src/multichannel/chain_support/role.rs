@@ -3,7 +3,7 @@
 use std::fmt::Display;
 use std::panic::AssertUnwindSafe;
 use std::sync::Arc;
-use std::sync::atomic::{AtomicU64, Ordering};
+use std::sync::atomic::Ordering;
 use std::time::{Duration, Instant};
 
 use consensus::{Chain, Consenter, ConsenterSupport as _, Ended, HandleChainError};
@@ -46,8 +46,8 @@ pub enum ChannelRole {
         chain: Arc<dyn Chain>,
         /// The consensus type that the chain was created for.
         consensus_type: String,
-        /// The part of [`consensus::ChainStatus::dropped`] that the channel has counted.
-        dropped: AtomicU64,
+        /// The number of envelopes that the channel had lost when the chain started.
+        lost_before: u64,
     },
     /// The node fetches blocks from other orderers.
     Follower {
@@ -393,11 +393,12 @@ impl RoleSupervisor {
                 chain,
                 consensus_type,
             } => {
+                let lost_before = self.ledger.metrics.lost.get();
                 chain.start();
                 let role = ChannelRole::Chain {
                     chain,
                     consensus_type,
-                    dropped: AtomicU64::new(0),
+                    lost_before,
                 };
                 support.role.store(Arc::new(role));
                 support.health.set(&Health::Running);

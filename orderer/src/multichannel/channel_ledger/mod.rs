@@ -37,7 +37,7 @@ pub struct ChannelLedger {
     writer: BlockWriter,
     /// The last block handed to the writer, durable or not.
     tip: Mutex<Tip>,
-    metrics: Arc<ChannelMetrics>,
+    pub(super) metrics: Arc<ChannelMetrics>,
 }
 
 impl ChannelLedger {

@@ -137,13 +137,16 @@ impl HandOver {
         let Some(mut saved) = block_in_place(|| Saved::load(&self.node, self.ledger.channel_id()))? else {
             return Ok(());
         };
-        let preparing = async { (self.catch_up().await, saved.check_origin(&self.ledger).await) };
-        let Some((sight, is_own)) = self.stop.run_until_cancelled(preparing).await else {
+        let preparing = async { (self.catch_up().await, saved.find_origin(&self.ledger).await) };
+        let Some((sight, origin)) = self.stop.run_until_cancelled(preparing).await else {
             return Ok(());
         };
         // The search covers every block before this config.
         let rules = self.ledger.rules();
-        if !is_own? || !block_in_place(|| saved.search(self.ledger.view()))? || sight == Sight::Behind {
+        let view = self.ledger.view();
+        let is_searched: Result<_, LogError> =
+            block_in_place(|| Ok(saved.apply_origin(origin, view)? && saved.search(view)?));
+        if !is_searched? || sight == Sight::Behind {
             return Ok(());
         }
         let config = rules.bundle();

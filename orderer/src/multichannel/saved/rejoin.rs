@@ -11,6 +11,7 @@ use supervisor::block_in_place;
 
 use super::Saved;
 use crate::multichannel::manager::removed_chain;
+use crate::multichannel::view::View;
 use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
 
 /// What the removal of a channel does with its saved envelopes.
@@ -24,7 +25,7 @@ pub enum OnRemoval {
 
 /// Whether the ledger continues the chain that has accepted the envelopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum Origin {
+pub(super) enum Origin {
     /// The first blocks are the same.
     SameChain,
     /// The channel was created again, perhaps from the same genesis block.
@@ -48,7 +49,8 @@ pub(in crate::multichannel) fn prepare_removal(
     }
     if choice == OnRemoval::Discard {
         saved.remove_all(&Exit::Discarded)?;
-    } else if saved.is_copied()? {
+    } else if saved.stored.origin.is_none() && saved.is_copied()? {
+        // The log of an unidentified chain is deleted, and with it the mark of a copy.
         saved.remove_all(&Exit::copied_log())?;
     }
     if let count @ 1.. = saved.stored.envelopes.len() {
@@ -64,11 +66,13 @@ pub(in crate::multichannel) async fn may_begin(channel: &ChainSupport, ledger: &
         return true;
     }
     let checked = async {
-        let saved = block_in_place(|| Saved::load(channel.node(), channel.id()))?;
-        match saved {
-            Some(mut saved) => saved.check_origin(ledger).await,
-            None => Ok(true),
-        }
+        let Some(mut saved) = block_in_place(|| Saved::load(channel.node(), channel.id()))? else {
+            return Ok(true);
+        };
+        let found = saved.find_origin(ledger).await;
+        // A removal may have changed the log meanwhile.
+        let applied = block_in_place(|| channel.unless_closed(|| saved.apply_origin(found, ledger.view())));
+        applied.unwrap_or(Ok(false))
     };
     match checked.await {
         // Only the other consenters can end the doubt about a ledger that has just the genesis block.
@@ -81,20 +85,27 @@ pub(in crate::multichannel) async fn may_begin(channel: &ChainSupport, ledger: &
 }
 
 impl Saved {
-    /// Removes the envelopes if they belong to another chain. Returns false while that is unknown.
-    pub(super) async fn check_origin(&mut self, ledger: &Arc<ChannelLedger>) -> Result<bool, LogError> {
-        let Some(origin) = &self.stored.origin else {
-            return Ok(true);
-        };
-        let found = compare(origin, ledger).await;
-        block_in_place(|| match found {
-            Origin::SameChain => self.search(ledger.view()).and_then(|_| self.set_origin(None)),
+    pub(super) async fn find_origin(&self, ledger: &Arc<ChannelLedger>) -> Origin {
+        match &self.stored.origin {
+            Some(origin) => compare(origin, ledger).await,
+            None => Origin::SameChain,
+        }
+    }
+
+    /// Clears the origin, or removes the envelopes if they belong to another chain. Returns false while that is unknown.
+    pub(super) fn apply_origin(&mut self, found: Origin, view: &View) -> Result<bool, LogError> {
+        match found {
+            Origin::SameChain if self.stored.origin.is_some() => {
+                // A chain would order the envelopes again if the join has skipped their blocks.
+                self.search(view)?;
+                self.set_origin(None)?;
+            }
             Origin::OtherChain => {
                 let reason = "they belong to an earlier channel with this name".to_owned();
-                self.remove_all(&Exit::Untraceable(reason))
+                self.remove_all(&Exit::Untraceable(reason))?;
             }
-            Origin::Unknown => Ok(()),
-        })?;
+            Origin::SameChain | Origin::Unknown => {}
+        }
         Ok(found != Origin::Unknown)
     }
 

@@ -45,6 +45,7 @@ fn parameter(name: &str, location: &str) -> Value {
         "at" => ("string", "A trusted block, as `NUMBER@HASH`."),
         "olderThanSeconds" => ("integer", "Overrides `FileLedger.Retain`."),
         "before" => ("integer", "Only blocks with lower numbers are deleted."),
+        "discardEnvelopes" => ("boolean", "If `true`, the saved envelopes are deleted too."),
         "lastCopy" => (
             "boolean",
             "If `true`, blocks that have no other copy are deleted too.",
