@@ -139,7 +139,7 @@ impl Route {
 
     async fn open_group(&mut self) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Failure> {
         let client = lenient_client(&self.file)?;
-        let opening = client.bft_broadcast(self.options);
+        let opening = Box::pin(self.open_when_available(&client));
         // The client retries without limit, which would hide a cause such as an expired certificate.
         let reachable = Box::pin(async {
             tokio::time::sleep(NOTICE_DELAY).await;
@@ -157,6 +157,25 @@ impl Route {
         }
         self.is_crash_tolerant = group.is_none();
         Ok(group)
+    }
+
+    /// Waits for busy nodes. Level `committed` needs the consensus type, because one BFT member cannot prove a commit.
+    async fn open_when_available(
+        &self,
+        client: &sdk::Client,
+    ) -> Result<Option<(BroadcastSender, BroadcastAnswers)>, Failure> {
+        let start = Instant::now();
+        loop {
+            let reason = match client.bft_broadcast(self.options).await {
+                Err(sdk::Error::Unavailable { reason }) => reason,
+                opened => return Ok(opened?),
+            };
+            if start.elapsed() >= self.timeout.unwrap_or(WAIT_TIMEOUT) {
+                return Err(Failure::new(format!("the data was not ordered: {reason}"))
+                    .hint("send it again later; ordain status shows whether the nodes are healthy"));
+            }
+            tokio::time::sleep(RETRY_DELAY).await;
+        }
     }
 
     /// Starts to read the new blocks.
