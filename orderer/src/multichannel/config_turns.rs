@@ -91,10 +91,11 @@ impl ConfigTurns {
 
 #[cfg(test)]
 mod tests {
-    use std::sync::mpsc;
+    use std::sync::{Arc, mpsc};
 
     use futures::FutureExt as _;
     use futures::future::join_all;
+    use parking_lot::Mutex;
 
     use super::*;
 
