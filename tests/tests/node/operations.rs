@@ -429,3 +429,19 @@ async fn status_tracks_node_loss_and_quorum_loss() {
     );
     assert!(cluster.members[leader].node.log().contains(READY));
 }
+
+#[tokio::test(flavor = "multi_thread")]
+async fn solo_node_without_its_log_is_not_ready() {
+    let mut network = Network::new(&NetworkSpec::default());
+    let wal = network.data_folder().join("etcdraft/wal");
+    std::fs::create_dir_all(&wal).expect("a folder");
+    std::os::unix::fs::symlink("unmounted", wal.join(".raft-engine")).expect("a link");
+    network.node.start();
+    network.join().await;
+    let (status, body) = trusted_caller(&network)
+        .get("/readyz?verbose")
+        .await
+        .expect("a response");
+    assert_eq!(status, 503, "{body}");
+    assert!(body.contains("Consensus.WALDir is unusable"), "{body}");
+}
