@@ -9,6 +9,10 @@ pub enum Bug {
     PendingNotSaved,
     /// Envelopes are acknowledged when the core receives them, before they are saved.
     AcknowledgedFromMemory,
+    /// Saved envelopes do not wait for the end of a maintenance.
+    MaintenanceRejects,
+    /// A removed node keeps its saved envelopes to itself.
+    NoHandOver,
     /// Raft: votes are not written to the log.
     VoteNotPersisted,
     /// Raft: a node that is restored from an old copy of its disk keeps voting.

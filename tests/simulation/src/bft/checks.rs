@@ -8,6 +8,7 @@ use consensus::member::MemberIdentity;
 use consensus::support::Keys;
 use consensus::{Members, Revalidate, RevalidateError, Submission, SubmissionKind};
 use orderer::processor::config_update::last_update;
+use orderer::processor::filter::maintenance;
 use protos::envelope::{Opened, header_type};
 use protos::wire::common::HeaderType;
 use protos::{ConfigSeq, Envelope};
@@ -24,6 +25,8 @@ pub struct Checks {
     cache: Arc<Cache>,
     nonce: AtomicU64,
     /// Enables a planted bug.
+    pub(super) never_postpones: bool,
+    /// Enables a planted bug.
     pub(super) accepts_any_signature: bool,
 }
 
@@ -37,6 +40,7 @@ impl Checks {
             rules,
             cache,
             nonce: AtomicU64::new(run << 32),
+            never_postpones: false,
             accepts_any_signature: false,
         }
     }
@@ -92,7 +96,7 @@ impl Checks {
     pub(super) fn check_entries(&self, entries: &[Bytes]) -> Result<(), String> {
         match entries {
             [only] if header_type(only) == Some(HeaderType::Config as i32) => self.check_config(only),
-            entries => entries.iter().try_for_each(check_normal),
+            entries => entries.iter().try_for_each(|entry| self.check_normal(entry)),
         }
     }
 
@@ -107,14 +111,19 @@ impl Checks {
         }
         Ok(())
     }
-}
 
-/// Only the envelopes of simulated clients have a valid signature.
-fn check_normal(entry: &Bytes) -> Result<(), String> {
-    let known = Material::get().index_of(entry);
-    known
-        .map(drop)
-        .ok_or_else(|| "an envelope with a bad signature".to_owned())
+    pub(super) fn check_maintenance(&self) -> Result<(), String> {
+        maintenance::check_normal(self.rules.bundle().orderer()).map_err(violation)
+    }
+
+    /// Only the envelopes of simulated clients have a valid signature.
+    fn check_normal(&self, entry: &Bytes) -> Result<(), String> {
+        self.check_maintenance()?;
+        let known = Material::get().index_of(entry);
+        known
+            .map(drop)
+            .ok_or_else(|| "an envelope with a bad signature".to_owned())
+    }
 }
 
 impl Revalidate for Checks {
@@ -123,7 +132,12 @@ impl Revalidate for Checks {
     }
 
     fn revalidate_normal(&self, envelope: &Envelope) -> Result<(), RevalidateError> {
-        check_normal(envelope.entry()).map_err(|reason| RevalidateError { reason })
+        self.check_normal(envelope.entry())
+            .map_err(|reason| RevalidateError { reason })
+    }
+
+    fn postpones(&self, envelope: &Envelope, kind: SubmissionKind) -> bool {
+        !self.never_postpones && self.rules.processor.postpones(envelope, kind)
     }
 
     fn revalidate_config(&self, envelope: &Envelope, _: &Members) -> Result<Envelope, RevalidateError> {

@@ -149,11 +149,14 @@ pub(super) fn set_members(config: &mut Config, members: &[MemberEntry]) {
     set_value(group, ORDERERS, &Orderers { consenter_mapping });
 }
 
+/// Keeps the channel in or out of maintenance mode.
 pub(super) fn set_settings(config: &mut Config, settings: &Settings) {
+    let current = orderer_group(config).values.get(CONSENSUS_TYPE);
+    let current = current.and_then(|value| ConsensusType::decode(value.value.clone()).ok());
     let consensus = ConsensusType {
         r#type: BFT.to_owned(),
         metadata: settings.options.encode_to_vec().into(),
-        ..ConsensusType::default()
+        ..current.unwrap_or_default()
     };
     set_value(orderer_group(config), CONSENSUS_TYPE, &consensus);
     set_value(orderer_group(config), BATCH_SIZE, &settings.batch);

@@ -4,7 +4,7 @@ use std::collections::{BTreeMap, BTreeSet};
 use std::sync::Arc;
 
 use bytes::Bytes;
-use consensus::bft::core::{Action, Notice, TICK};
+use consensus::bft::core::{Action, TICK};
 use consensus::bft::opening::tip;
 use consensus::bft::proposal::{self, Decision};
 use consensus::bft::records::Record;
@@ -44,6 +44,17 @@ pub(super) struct BftInvariants {
     pub(super) received_at: BTreeMap<RequestId, Micros>,
     /// The last checked message, its sender, and whether it is a vote. A broadcast is checked only once.
     last_sent: (Bytes, usize, bool),
+}
+
+impl BftInvariants {
+    pub(super) fn new(initial: &Ledger) -> Self {
+        let mut invariants = Self::default();
+        for block in initial.blocks_from(1) {
+            let requests = requests_of(block);
+            invariants.ordered_once.written(block_number(block), &requests);
+        }
+        invariants
+    }
 }
 
 /// Configures the kernel's invariants for BFT.
@@ -159,26 +170,25 @@ impl World<Bft> {
 
     /// A tick may drop only requests that are older than the auto-remove timeout.
     pub(super) fn allow_removals(&mut self, run: Run, actions: &[Action]) {
-        for action in actions {
-            match action {
-                Action::Resolve { tickets, .. } => {
-                    for ticket in tickets {
-                        let id = self
-                            .member_of(run.node)
-                            .and_then(|member| member.state.requests.get(ticket));
-                        let since = id.and_then(|id| self.protocol.invariants.received_at.get(id));
-                        if since.is_some_and(|since| self.is_removal_due(run, *since)) {
-                            self.invariants.acknowledged.allow_expiry(run, *ticket);
-                        }
-                    }
-                }
-                // Requests of earlier runs have no ticket that would identify them.
-                Action::Notice(Notice::GivenUp { .. }) if self.is_removal_due(run, Micros(0)) => {
-                    self.invariants.acknowledged.saved_may_be_lost(run.node);
-                }
-                _ => {}
+        let tickets = actions.iter().flat_map(|action| match action {
+            Action::Resolve { tickets, .. } => &tickets[..],
+            _ => &[],
+        });
+        for ticket in tickets {
+            let id = self
+                .member_of(run.node)
+                .and_then(|member| member.state.requests.get(ticket));
+            if id.is_some_and(|id| self.may_be_refused(run, id)) {
+                self.invariants.acknowledged.allow_expiry(run, *ticket);
             }
         }
+    }
+
+    /// During an operation, only an outage or a maintenance lasts as long as the auto-remove timeout.
+    pub(super) fn may_be_refused(&self, run: Run, id: &RequestId) -> bool {
+        // No member has received an envelope from before the migration.
+        let since = self.protocol.invariants.received_at.get(id);
+        self.operations.running.is_none() && self.is_removal_due(run, since.copied().unwrap_or_default())
     }
 
     fn is_removal_due(&self, run: Run, since: Micros) -> bool {

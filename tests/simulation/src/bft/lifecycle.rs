@@ -25,6 +25,7 @@ impl World<Bft> {
         let run = self.next_run(node);
         let mut checks = self.checks(node, self.ledger(node).current_rules()?, run.number);
         checks.accepts_any_signature = self.has_bug(Bug::UncheckedSignatures);
+        checks.never_postpones = self.has_bug(Bug::MaintenanceRejects);
         self.nodes[node].process = Some(Process::new(run, checks));
         self.log(node, || {
             format!(

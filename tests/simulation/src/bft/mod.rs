@@ -44,10 +44,12 @@ use std::sync::Arc;
 use bytes::Bytes;
 use configtx::bft::faulty_max;
 use consensus::bft::core::{Action, BftCore, Event};
-use consensus::bft::request::Request;
+use consensus::bft::request::{Request, RequestId};
+use consensus::saving::Exits;
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, ClusterStatus, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
+use orderer::processor;
 use protos::ConfigSeq;
 
 use super::Bug;
@@ -64,7 +66,7 @@ use faults::{BftFault, CutOff, Filter};
 use invariants::BftInvariants;
 use keys::Key;
 use node::{Ledger, MemberState, NodeState};
-use options::BftOptions;
+use options::{BftOptions, Origin};
 
 const NODES: usize = 10;
 const CLIENT_INTERVAL: Micros = Micros::millis(700);
@@ -140,14 +142,14 @@ impl World<Bft> {
 }
 
 fn initial_ledger(members: &[MemberEntry], options: &BftOptions, cache: &Arc<Cache>) -> Ledger {
-    let blocks = if options.is_migrated {
-        migration::chain(members, &options.settings, cache).expect("a migrated chain")
-    } else {
+    let blocks = if options.origin == Origin::Genesis {
         vec![config::bft_genesis(
             Material::get().channel.as_str(),
             members,
             &options.settings,
         )]
+    } else {
+        migration::chain(members, options, cache).expect("a migrated chain")
     };
     Ledger::new(blocks.into_iter().map(Arc::new).collect(), Arc::clone(cache))
 }
@@ -172,6 +174,8 @@ impl Protocol for Bft {
         Bug::HeightsNotForwarded,
         Bug::PendingNotSaved,
         Bug::AcknowledgedFromMemory,
+        Bug::MaintenanceRejects,
+        Bug::NoHandOver,
     ];
 
     type Core = BftCore;
@@ -206,10 +210,8 @@ impl Protocol for Bft {
         for node in members.iter().cycle().skip(first).take(options.byzantine) {
             nodes[*node].is_byzantine = true;
         }
-        for entry in entries.iter().filter(|_| options.is_migrated) {
-            migration::write_raft_log(&nodes[entry.key.node], entry.consenter_id()).expect("a working disk");
-        }
         let invariants = invariants::common(&initial_ledger);
+        let checkers = BftInvariants::new(&initial_ledger);
         let honest: Vec<_> = members
             .iter()
             .copied()
@@ -225,16 +227,19 @@ impl Protocol for Bft {
             cache,
             configs: vec![initial_ledger.current_rules().expect("a valid config")],
             initial_ledger,
-            memberships: vec![entries],
+            memberships: vec![entries.clone()],
             filter: Filter::default(),
             pruner: None,
             minority,
             cut_off: CutOff::default(),
             alarms: Alarms::new(rng.fork()),
             adversary,
-            invariants: BftInvariants::default(),
+            invariants: checkers,
         };
         let mut world = World::new(rng, common, &order, nodes, invariants, bft);
+        if world.protocol.options.origin != Origin::Genesis {
+            world.write_raft_logs(&entries).expect("working disks");
+        }
         for (from, to) in world.network.pairs() {
             world.network.open(world.network.stream(from, to));
         }
@@ -292,7 +297,20 @@ impl Protocol for Bft {
         core.is_unheard()
     }
 
+    fn take_exits(core: &mut BftCore) -> Exits {
+        core.take_exits()
+    }
+
+    fn may_be_refused(world: &World<Self>, run: Run, entry: &Bytes, _: SubmissionKind) -> bool {
+        RequestId::from_entry(entry).is_some_and(|id| world.may_be_refused(run, &id))
+    }
+
+    fn rules(checks: &Checks) -> &processor::Rules {
+        &checks.rules().processor
+    }
+
     fn admit(checks: &Checks, _: &Bytes) -> Option<ConfigSeq> {
+        checks.check_maintenance().ok()?;
         Some(checks.rules().sequence)
     }
 
@@ -302,6 +320,11 @@ impl Protocol for Bft {
             .core
             .accepts()
             .then_some(Event::Submitted { ticket, request }))
+    }
+
+    fn submit_update(world: &mut World<Self>, node: usize, update: Bytes) -> SimResult {
+        let run = world.run_of(node);
+        run.map_or(Ok(()), |run| world.submit_update(run, &update))
     }
 
     fn update_config(world: &mut World<Self>) -> SimResult {
@@ -386,6 +409,7 @@ impl Protocol for Bft {
         world.bound_pauses_after_false_alarms()?;
         world.check_lasting_fault()?;
         world.stay_connected()?;
+        world.operate()?;
         world.check_ledgers()
     }
 }

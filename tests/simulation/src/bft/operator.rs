@@ -1,5 +1,8 @@
 //! Config updates.
 
+use std::sync::Arc;
+
+use bytes::Bytes;
 use client::config_edit::options::set_options;
 use configtx::bft::faulty_max;
 
@@ -7,7 +10,7 @@ use super::config::{MemberEntry, set_members, set_settings};
 use super::keys::{GENERATIONS, Key};
 use super::options::draw_settings;
 use super::{Bft, NODES};
-use crate::kernel::{Material, SimResult, World, violation};
+use crate::kernel::{Material, Participants, Run, SimResult, World, violation};
 
 impl World<Bft> {
     /// Computes an update from one node's config, and submits it to that node or to all nodes. Each node wraps the
@@ -33,12 +36,52 @@ impl World<Bft> {
         };
         let to_all = self.rng.chance(500);
         for run in running.into_iter().filter(|run| to_all || *run == origin) {
-            match self.state(run).propose(&update) {
-                Ok(submission) => _ = self.submit(run, submission)?,
-                Err(reason) => self.log(run.node, || format!("refuses the update: {reason}")),
-            }
+            self.submit_update(run, &update)?;
         }
         Ok(())
+    }
+
+    pub(super) fn submit_update(&mut self, run: Run, update: &Bytes) -> SimResult {
+        match self.state(run).propose(update) {
+            Ok(submission) => _ = self.submit(run, submission)?,
+            Err(reason) => self.log(run.node, || format!("refuses the update: {reason}")),
+        }
+        Ok(())
+    }
+
+    /// Runs the seed's operation, with an auto-remove timeout that a long outage or maintenance exceeds.
+    pub(super) fn operate(&mut self) -> SimResult {
+        if self.options.operation.is_none() {
+            return Ok(());
+        }
+        let changes = [
+            ("RequestAutoRemoveTimeout".to_owned(), "40s".to_owned()),
+            ("RequestPoolSize".to_owned(), self.rng.pick(&[4, 400]).to_string()),
+        ];
+        let node = self.rng.pick(&self.honest_members());
+        let edit = |config| set_options(config, &changes).ok();
+        self.request_edit(node, edit)?;
+        self.order_edit(node, "the options do not change", edit)?;
+        self.settle("after a change of the options")?;
+
+        let rules = Arc::clone(self.newest_rules());
+        let (count, quorum) = (rules.members.len(), rules.core().quorum());
+        let is_correct = |member: &&MemberEntry| !self.is_faulty(member.key.node);
+        let participants = Participants {
+            nodes: self.honest_members(),
+            spare: rules.members.iter().filter(is_correct).count() - quorum,
+            blocking: count - quorum + 1,
+        };
+        let without = |node| {
+            let mut members = rules.members.clone();
+            members.retain(|member| member.key.node != node);
+            Some(members).filter(|members| self.tolerates(members, None))
+        };
+        let remaining: Vec<_> = (0..NODES).map(without).collect();
+        self.run_operation(&participants, |mut config, node| {
+            set_members(&mut config, remaining[node].as_ref()?);
+            Some(config)
+        })
     }
 
     pub(super) fn request_heartbeat_timeout(&mut self, node: usize, millis: u64) -> SimResult {

@@ -9,7 +9,7 @@ use protos::wire::orderer::{BatchSize, smartbft};
 use super::config::Settings;
 use super::data_loss::Wipe;
 use super::faults::BftFault;
-use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng};
+use crate::kernel::{Fault, LinkQuality, Material, Micros, Operation, Options, Rng};
 
 /// Rate at which each setting takes its smallest valid value.
 const SMALLEST_RATE: u64 = 40;
@@ -40,10 +40,30 @@ pub(super) struct BftOptions {
     /// Rate at which a member crashes after fetching a block.
     pub(super) crash_in_fetch: u64,
     pub(super) limits: Limits,
-    /// Whether the channel has migrated from Raft.
-    pub(super) is_migrated: bool,
+    pub(super) origin: Origin,
     /// The message size limit in the nodes' own settings.
     pub(super) receive_bytes_max: usize,
+}
+
+/// The state in which the channel begins.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub(super) enum Origin {
+    /// The genesis block has the type BFT.
+    Genesis,
+    /// The channel has migrated from Raft, and orders immediately.
+    Migrated,
+    /// The channel has migrated from Raft and is still in maintenance mode. Its nodes have saved envelopes.
+    Migrating,
+}
+
+impl Origin {
+    fn draw(rng: &mut Rng, allows_updates: bool) -> Self {
+        match (rng.chance(200), allows_updates && rng.fork().chance(600)) {
+            (false, _) => Self::Genesis,
+            (true, false) => Self::Migrated,
+            (true, true) => Self::Migrating,
+        }
+    }
 }
 
 pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
@@ -97,6 +117,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
     let prunes = faults
         .iter()
         .any(|fault| matches!(fault, (Fault::Protocol(BftFault::Prune), Some(_))));
+    let allows_updates = !has_small_batches && !is_steady;
     let bft = BftOptions {
         byzantine,
         is_steady,
@@ -109,11 +130,18 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         fetch_failures: rng.pick(&[0, 300, 700]),
         crash_in_fetch: rng.maybe_rate(300, 100),
         limits: draw_limits(&mut rng.fork()),
-        is_migrated: rng.chance(200),
+        origin: Origin::draw(rng, allows_updates),
         receive_bytes_max: rng.pick(&[1, 2_000, 100 << 20]),
     };
     // Some channels are mostly idle, so that a recovery can complete before the next block.
     let is_quiet = rng.chance(if is_fault_free { 800 } else { 50 });
+    let mut operator = Rng::new(rng.fork().next_u64());
+    let maintenance_rate = if bft.origin == Origin::Migrating {
+        1000
+    } else {
+        200
+    };
+    let maintenance = operator.maybe_interval(maintenance_rate, 500, 3_000);
     let common = Options {
         members,
         fault_duration,
@@ -125,6 +153,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<BftFault>, BftOptions) {
         crash_after_vote,
         updates,
         membership,
+        maintenance: maintenance.filter(|_| allows_updates),
+        operation: Operation::draw(&mut operator).filter(|_| !has_small_batches),
         burst_interval: if is_quiet {
             rng.millis(1_500, 4_000)
         } else {

@@ -1,11 +1,11 @@
 //! Every acknowledgement is honoured, and no envelope appears in the chain more often than it was sent.
 //!
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
-//! - An envelope that is acknowledged at level `accepted` ends up in a block, whatever happens to the process. It may be
-//!   lost only with the node's disk, if the node never orders the channel again, or after BFT's auto-remove timeout.
-//! - Every submission gets an outcome, unless the node stopped first. Only configs can be dropped here, because no
-//!   simulated config invalidates a client envelope. A Raft submission times out only at level `committed`, and only if a
-//!   fault of the leader or its links lasts far into the quorum phase.
+//! - An envelope that is acknowledged at level `accepted` ends up in a block, whatever happens to the process and to
+//!   the node's membership. It may be lost only with the node's disk, or if a BFT leader refuses it for the auto-remove timeout.
+//! - Every submission gets an outcome, unless the node stopped first. No simulated config invalidates a client envelope
+//!   permanently. Only at level `committed` may a submission fail because of a maintenance or a long outage, or on Raft
+//!   because a fault of the leader or its links lasts far into the quorum phase.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
 //! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
@@ -32,6 +32,7 @@ pub struct Acknowledged {
     /// Number of submissions of each envelope that the SDK has reported as not ordered.
     not_ordered: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
+    carried_over: Vec<Bytes>,
     /// Whether equal submissions count as one request.
     merges_duplicates: bool,
 }
@@ -226,6 +227,20 @@ impl Acknowledged {
         self.change_saved(node, &State::Open);
     }
 
+    /// Records a permitted loss of one envelope that an earlier run of a node has saved.
+    pub fn may_be_lost(&mut self, node: usize, entry: &Bytes) {
+        for ((run, _), promise) in &mut self.promises {
+            if run.node == node && promise.state == State::Saved && promise.identity == entry {
+                promise.state = State::Open;
+            }
+        }
+    }
+
+    /// Records an envelope that a node keeps for the chain of another consensus type. It counts like a block entry.
+    pub fn carried_over(&mut self, entry: &Bytes) {
+        self.carried_over.push(identity(entry));
+    }
+
     fn change_saved(&mut self, node: usize, to: &State) {
         for ((run, _), promise) in &mut self.promises {
             if run.node == node && promise.state == State::Saved {
@@ -262,6 +277,10 @@ impl Acknowledged {
                     .entry(number)
                     .or_default() += 1;
             }
+        }
+        for entry in &self.carried_over {
+            let blocks = occurrences.entry(entry.clone()).or_default();
+            *blocks.entry(BlockNumber(u64::MAX)).or_default() += 1;
         }
         self.check_occurrences(&occurrences)?;
         self.check_promises(&occurrences)

@@ -8,7 +8,7 @@ use consensus::wal::LogWrite;
 use consensus::{BuildJob, ClusterMessage, MessageKind};
 
 use super::network::Delivery;
-use super::{Input, Micros, Protocol, Run, SimResult, World};
+use super::{Input, Micros, Operation, Protocol, Run, SimResult, World};
 use crate::Bug;
 
 /// Rate of slow block builds, per mille.
@@ -50,7 +50,9 @@ impl<P: Protocol> World<P> {
         self.log(run.node, || format!("<- {}", P::format_event(&event)));
         self.trace.events += 1;
         self.trace.record((self.now.0, run));
+        self.note_maintenance(run);
         let actions = P::step(self, run, event)?;
+        self.check_losses(run)?;
         self.check_connected(run)?;
         self.trace.record(actions.len());
         self.execute_all(run, actions)?;
@@ -109,11 +111,21 @@ impl<P: Protocol> World<P> {
             return Ok(());
         }
         for ticket in tickets {
+            if self.may_fail(run, ticket) {
+                self.invariants.acknowledged.allow_expiry(run, ticket);
+            }
             if !self.resolve_copy(run, ticket, outcome) {
                 self.invariants.acknowledged.resolved(run, ticket, outcome)?;
             }
         }
         Ok(())
+    }
+
+    /// A client that waits for a block has not been promised anything, so a maintenance or an outage may end its wait.
+    fn may_fail(&self, run: Run, ticket: TicketId) -> bool {
+        let is_delayed =
+            self.has_met_maintenance(run, ticket) || self.operations.running == Some(Operation::Outage);
+        is_delayed && !self.invariants.acknowledged.needs_save(run, ticket)
     }
 
     /// Sends a message from node to node.

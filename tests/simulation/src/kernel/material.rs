@@ -22,7 +22,7 @@ use sdk::envelope::EnvelopeSigner;
 /// The number of nodes that have an identity.
 pub const IDENTITIES: usize = 5;
 /// The number of distinct envelopes.
-pub const ENVELOPES: usize = 400;
+pub const ENVELOPES: usize = 590;
 
 const NONCE_BYTES: usize = 24;
 

@@ -18,6 +18,8 @@
 //! | `driver` | steps a core, writes its log, and sends its messages |
 //! | `network`, `log`, `atomic_file` | links and disks |
 //! | `faults`, `triggers`, `workload` | faults at random times and after protocol events; the clients |
+//! | `operations`, `maintenance` | long outages, maintenance mode and removals under load |
+//! | `saves`, `losses` | saving envelopes; the losses that a core counts |
 //! | `retries` | clients that submit idempotently, and outages of minutes |
 //! | [`material`] | keys, certificates and envelopes that all seeds share |
 //! | [`trace`] | the hash of a simulation, and its readable lines |
@@ -28,9 +30,12 @@ mod clock;
 mod driver;
 mod faults;
 mod log;
+mod losses;
+mod maintenance;
 pub mod material;
 mod network;
 mod node;
+mod operations;
 mod options;
 mod participation;
 mod protocol;
@@ -53,12 +58,13 @@ pub use log::SimLog;
 pub use material::Material;
 pub use network::{LinkEvent, LinkQuality, Stream};
 pub use node::{Member, Node, Process, Run};
+pub use operations::{Operation, Participants};
 pub use options::Options;
 pub use protocol::{Input, Protocol};
 pub use rng::Rng;
 pub use runner::{Report, run, run_with_retries};
 pub use triggers::{Trigger, Triggers};
-pub use workload::RESERVED_ENVELOPES;
+pub use workload::{MIGRATED_ENVELOPES, RESERVED_ENVELOPES};
 pub use world::{Invariants, World};
 
 use crate::invariants::Violation;

@@ -1,12 +1,13 @@
 //! A simulated node. Its state has three layers with different lifetimes: machine, process and channel member.
 
 use consensus::Peer;
-use consensus::saving::Saver;
+use consensus::saving::{Saver, Unordered as _};
 use consensus::ticket::TimerToken;
 use consensus::wal::LogWrite;
 use ledger::disk::SimDisk;
 use protos::ConsenterId;
 
+use super::losses::Held;
 use super::{Micros, Options, Protocol, Rng, SimLog};
 
 /// One run of a node's process, from start to exit or crash.
@@ -93,6 +94,8 @@ pub struct Member<P: Protocol> {
     pub batch_timer: Option<TimerToken>,
     pub(super) log: SimLog,
     pub(super) saver: Saver,
+    /// The envelopes that the core may count as lost.
+    pub(super) held: Vec<Held>,
     /// Log writes that are not appended yet. The core's writes have a number, and saves have none.
     pub(super) queued: Vec<(Option<u64>, LogWrite)>,
     /// Log writes that are appended but not synced.
@@ -102,8 +105,13 @@ pub struct Member<P: Protocol> {
 
 impl<P: Protocol> Member<P> {
     pub fn new(id: ConsenterId, core: P::Core, log: SimLog, saver: Saver) -> Self {
+        let held = core.unordered().map(|one| Held {
+            entry: one.envelope.entry().clone(),
+            kind: one.kind,
+        });
         Self {
             id,
+            held: held.collect(),
             core,
             peers: Vec::new(),
             batch_timer: None,

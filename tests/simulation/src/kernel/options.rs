@@ -1,6 +1,6 @@
 //! Simulation parameters that are common to all protocols, drawn at random from the seed.
 
-use super::{Fault, LinkQuality, Micros};
+use super::{Fault, LinkQuality, Micros, Operation};
 
 /// Each seed disables some kinds of faults, so that the remaining kinds can produce extreme cases. Rates are per mille
 /// unless noted.
@@ -24,6 +24,10 @@ pub struct Options<F> {
     pub updates: Option<Micros>,
     /// Whether config updates change the membership.
     pub membership: bool,
+    /// Mean interval between an operator's decisions to begin or end a maintenance.
+    pub maintenance: Option<Micros>,
+    /// The operation that runs on the healed cluster.
+    pub operation: Option<Operation>,
     /// Mean interval between bursts of envelopes.
     pub burst_interval: Micros,
     pub burst_max: u64,

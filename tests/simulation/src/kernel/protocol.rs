@@ -3,10 +3,11 @@
 use std::fmt::Debug;
 
 use bytes::Bytes;
-use consensus::saving::Unordered;
+use consensus::saving::{Exits, Unordered};
 use consensus::ticket::{TicketId, TimerToken};
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, ClusterStatus, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
+use orderer::processor::Rules;
 use protos::ConfigSeq;
 use sdk::broadcast::Acknowledge;
 
@@ -70,6 +71,12 @@ pub trait Protocol: Sized + 'static {
     /// Whether the member responds to submissions with `SERVICE_UNAVAILABLE`.
     fn refuses(core: &Self::Core) -> bool;
 
+    fn take_exits(core: &mut Self::Core) -> Exits;
+    /// Whether a member may have concluded that a working leader keeps refusing a saved envelope.
+    fn may_be_refused(world: &World<Self>, run: Run, entry: &Bytes, kind: SubmissionKind) -> bool;
+
+    /// Returns the node's current config.
+    fn rules(process: &Self::Process) -> &Rules;
     /// Validates a client's envelope. Returns the sequence of the config that admits it.
     fn admit(process: &Self::Process, envelope: &Bytes) -> Option<ConfigSeq>;
     /// Returns the event that submits an envelope, or `None` if the core is not accepting submissions.
@@ -92,6 +99,8 @@ pub trait Protocol: Sized + 'static {
     fn on_saved(_world: &mut World<Self>, _run: Run) -> SimResult {
         Ok(())
     }
+    /// Submits a signed config update to a node, which may refuse it.
+    fn submit_update(world: &mut World<Self>, node: usize, update: Bytes) -> SimResult;
     /// Submits a random config update.
     fn update_config(world: &mut World<Self>) -> SimResult;
 

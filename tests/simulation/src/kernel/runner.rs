@@ -117,7 +117,7 @@ impl<P: Protocol> World<P> {
         }
     }
 
-    fn honest_members(&self) -> Vec<usize> {
+    pub fn honest_members(&self) -> Vec<usize> {
         let honest = self.honest().into_iter();
         honest.filter(|node| self.member_of(*node).is_some()).collect()
     }
@@ -126,6 +126,9 @@ impl<P: Protocol> World<P> {
         let is_down = |node: &usize| self.nodes[*node].runs > 0 && self.run_of(*node).is_none();
         if let Some(node) = self.honest().into_iter().find(is_down) {
             return Some(format!("node {node} is down"));
+        }
+        if let Some(node) = self.members_in_unplanned_maintenance().first() {
+            return Some(format!("node {node} is in maintenance mode"));
         }
         P::unsettled(self)
             .or_else(|| {

@@ -8,13 +8,18 @@ use consensus::{Submission, SubmissionKind};
 use protos::Envelope;
 use sdk::broadcast::Acknowledge;
 
+use super::losses::Held;
 use super::material::ENVELOPES;
 use super::{Material, Micros, Process, Protocol, Run, SimResult, World, violation};
 use crate::Bug;
 use crate::invariants::acknowledged::identity;
 
 /// Envelopes that the fault phase does not use, so that they are fresh afterwards.
-pub const RESERVED_ENVELOPES: Range<usize> = ENVELOPES - 20..ENVELOPES;
+pub const RESERVED_ENVELOPES: Range<usize> = 380..400;
+/// Envelopes that the nodes have saved before a migration to BFT.
+pub const MIGRATED_ENVELOPES: Range<usize> = RESERVED_ENVELOPES.end..RESERVED_ENVELOPES.end + 30;
+/// Envelopes that are reserved for operations.
+pub(super) const OPERATION_ENVELOPES: Range<usize> = MIGRATED_ENVELOPES.end..ENVELOPES;
 /// Envelopes that are reserved for the quorum phase.
 pub(super) const QUORUM_ENVELOPES: Range<usize> = RESERVED_ENVELOPES.start - 3..RESERVED_ENVELOPES.start;
 
@@ -99,6 +104,7 @@ impl<P: Protocol> World<P> {
         };
         let entry = submission.envelope.entry().clone();
         let (kind, identity) = (submission.kind, identity(&entry));
+        let config_seq = submission.config_seq;
         let ticket = TicketId(*last_ticket + 1);
         let Some(event) = P::submit(member, ticket, submission)? else {
             return Ok(false);
@@ -106,12 +112,15 @@ impl<P: Protocol> World<P> {
         *last_ticket = ticket.0;
         if needs_save {
             member.saver.submitted(ticket);
+            let entry = entry.clone();
+            member.held.push(Held { entry, kind });
         }
         self.invariants.acknowledged.sent(identity.clone());
         if !self.nodes[run.node].is_byzantine {
             self.invariants
                 .acknowledged
                 .accepted(run, ticket, kind, identity, needs_save);
+            self.maintenance.validated.insert((run, ticket), config_seq);
             P::on_accepted(self, run, ticket, entry, level)?;
         }
         if self.has_bug(Bug::AcknowledgedFromMemory) {

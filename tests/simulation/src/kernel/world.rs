@@ -3,7 +3,9 @@
 use std::fmt::Display;
 
 use super::clock::Timeline;
+use super::maintenance::Maintenance;
 use super::network::Network;
+use super::operations::Operations;
 use super::retries::Retries;
 use super::trace::Trace;
 use super::{Member, Micros, Node, Options, Process, Protocol, Rng, Run, SimResult, Triggers};
@@ -45,6 +47,8 @@ pub struct World<P: Protocol> {
     /// How many config updates were requested.
     pub updates: u64,
     pub(super) retries: Retries,
+    pub(super) maintenance: Maintenance,
+    pub operations: Operations,
     pub trace: Trace,
     pub invariants: Invariants,
     pub protocol: P,
@@ -91,6 +95,8 @@ impl<P: Protocol> World<P> {
             envelopes: 0,
             updates: 0,
             retries: Retries::default(),
+            maintenance: Maintenance::default(),
+            operations: Operations::default(),
             trace: Trace::default(),
             invariants,
             protocol,
@@ -101,6 +107,7 @@ impl<P: Protocol> World<P> {
         }
         world.schedule_workload();
         world.schedule_faults();
+        world.schedule_maintenance();
         world
     }
 

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use configtx::consensus_metadata::{ETCDRAFT, RaftMetadata};
 use configtx::{Bundle, Severity, validator};
 use consensus::raft::core::ActiveConfig;
-use consensus::{Members, Revalidate, RevalidateError};
+use consensus::{Members, Revalidate, RevalidateError, SubmissionKind};
 use identity::SigningIdentity;
 use orderer::cluster::catchup::endpoints;
 use orderer::processor::{self, ProcessError, Proposer, Rules, ValidEnvelope, Verdict, config_update};
@@ -144,6 +144,8 @@ pub struct Checks {
     rules: Arc<Rules>,
     identity: Arc<SigningIdentity>,
     nonce: AtomicU64,
+    /// Enables a planted bug.
+    pub(super) never_postpones: bool,
 }
 
 impl Checks {
@@ -154,6 +156,7 @@ impl Checks {
             rules,
             identity,
             nonce,
+            never_postpones: false,
         }
     }
 
@@ -196,6 +199,10 @@ impl Revalidate for Checks {
         let opened = processor::open(envelope.entry().clone());
         let checked = opened.and_then(|opened| self.rules.prepare(opened, Material::now()));
         checked.map(drop).map_err(|error| refused(&error))
+    }
+
+    fn postpones(&self, envelope: &Envelope, kind: SubmissionKind) -> bool {
+        !self.never_postpones && self.rules.postpones(envelope, kind)
     }
 
     fn revalidate_config(&self, envelope: &Envelope, members: &Members) -> Result<Envelope, RevalidateError> {

@@ -77,6 +77,7 @@ impl World<Raft> {
             genesis,
             configs,
         )?;
+        state.checks.never_postpones = self.has_bug(Bug::MaintenanceRejects);
         state.cut_when_idle = self.protocol.options.cut_when_idle[node];
         state.min_cut_interval = self.protocol.options.min_cut_interval;
         Ok(Process::new(run, state))

@@ -47,9 +47,11 @@ use std::collections::BTreeMap;
 
 use bytes::Bytes;
 use consensus::raft::core::{Action, Event, Intake, RaftCore};
+use consensus::saving::Exits;
 use consensus::ticket::TicketId;
 use consensus::wal::LogWrite;
-use consensus::{ClusterMessage, ClusterStatus, Submission};
+use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
+use orderer::processor::Rules;
 use protos::wire::common::Block;
 use protos::{ConfigSeq, ConsenterId};
 use sdk::broadcast::Acknowledge;
@@ -116,6 +118,8 @@ impl Protocol for Raft {
         Bug::ConstantIncarnation,
         Bug::RemovalNotReported,
         Bug::LevelIgnored,
+        Bug::MaintenanceRejects,
+        Bug::NoHandOver,
     ];
 
     type Core = RaftCore;
@@ -216,6 +220,19 @@ impl Protocol for Raft {
         matches!(core.intake(), Intake::NoLeader { .. })
     }
 
+    fn take_exits(core: &mut RaftCore) -> Exits {
+        core.take_exits()
+    }
+
+    /// A leader refuses an update that replaces it if no other member can take over.
+    fn may_be_refused(_: &World<Self>, _: Run, _: &Bytes, kind: SubmissionKind) -> bool {
+        kind == SubmissionKind::Config
+    }
+
+    fn rules(process: &ProcessState) -> &Rules {
+        process.checks.rules()
+    }
+
     fn admit(process: &ProcessState, envelope: &Bytes) -> Option<ConfigSeq> {
         let rules = process.checks.rules();
         let opened = orderer::processor::open(envelope.clone()).ok()?;
@@ -248,6 +265,10 @@ impl Protocol for Raft {
 
     fn on_saved(world: &mut World<Self>, run: Run) -> SimResult {
         world.respond_after_save(run)
+    }
+
+    fn submit_update(world: &mut World<Self>, node: usize, update: Bytes) -> SimResult {
+        world.submit_update(node, update)
     }
 
     fn update_config(world: &mut World<Self>) -> SimResult {

@@ -236,7 +236,7 @@ impl World<Raft> {
         self.submit_update(through, update)
     }
 
-    fn submit_update(&mut self, node: usize, update: Bytes) -> SimResult {
+    pub(super) fn submit_update(&mut self, node: usize, update: Bytes) -> SimResult {
         let Some(Process {
             run,
             member: Some(member),

@@ -14,7 +14,7 @@ use super::faults::{DataLoss, Wipe};
 use super::limits::TIGHT_ENVELOPE_BYTES;
 use super::{NODES, TICK_MILLIS};
 use crate::kernel::material::address;
-use crate::kernel::{Fault, LinkQuality, Material, Micros, Options, Rng, Triggers};
+use crate::kernel::{Fault, LinkQuality, Material, Micros, Operation, Options, Rng, Triggers};
 
 const WIPES: [Wipe; 7] = [
     Wipe::Log,
@@ -140,6 +140,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let mut timing = Rng::new(rng.fork().next_u64());
     faults.push((Fault::SlowSync, timing.maybe_interval(150, 2_000, 8_000)));
     scenarios.stay_connected = timing.chance(700);
+    let mut operator = Rng::new(timing.fork().next_u64());
     let common = Options {
         members,
         fault_duration,
@@ -151,6 +152,8 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         crash_after_vote,
         updates,
         membership,
+        maintenance: operator.maybe_interval(200, 500, 3_000),
+        operation: Operation::draw(&mut operator),
         burst_interval: rng.millis(5, 400),
         burst_max: rng.between(1, 8),
         broadcasts: None,

@@ -1,11 +1,15 @@
 //! Liveness scenarios and final checks on a healed cluster.
 
 use bytes::Bytes;
+use client::config_edit::consenter::remove_consenter;
 use configtx::Bundle;
 use configtx::chain_verify::ChainVerifier;
 use configtx::encode::encode_config_envelope;
+use configtx::maintenance::stops_clients;
 use configtx::validator::propose_config_update;
 use consensus::raft::Limits;
+use consensus::saving::{content, restore};
+use consensus::wal::SavedEnvelopes;
 use consensus::{Submission, SubmissionKind};
 use orderer::processor::Rules;
 use prost::Message as _;
@@ -20,8 +24,11 @@ use super::config::is_raft;
 use super::operator::Change;
 use super::{NODES, Raft};
 use crate::invariants::batch_limits;
-use crate::kernel::material::nonce_of;
-use crate::kernel::{Material, Micros, Protocol as _, RESERVED_ENVELOPES, SimResult, World, violation};
+use crate::kernel::material::{address, nonce_of};
+use crate::kernel::{
+    Material, Micros, Participants, Protocol as _, RESERVED_ENVELOPES, Run, SimResult, World, block_number,
+    violation,
+};
 
 /// How long a majority may take to elect a leader and order an envelope.
 pub(super) const PROGRESS_TIMEOUT: Micros = Micros::secs(30);
@@ -60,12 +67,25 @@ impl World<Raft> {
         if scenarios.stay_connected {
             self.stay_connected()?;
         }
+        self.run_operation(&self.participants(), |config, node| {
+            remove_consenter(config, &address(node)).ok()
+        })?;
         if scenarios.change_type {
             self.change_consensus_type()?;
         } else if scenarios.force_recovery {
             self.lose_majority()?;
         }
         Ok(())
+    }
+
+    fn participants(&self) -> Participants {
+        let nodes = self.members();
+        let spare = (nodes.len() - 1) / 2;
+        Participants {
+            nodes,
+            spare,
+            blocking: spare + 1,
+        }
     }
 
     /// How long members may take to learn that one of them does not participate (`docs/operating/cluster.md`).
@@ -197,9 +217,12 @@ impl World<Raft> {
     }
 
     /// Every node must get the block that changes the consensus type, and stop its core. One member may be down until all
-    /// others have stopped.
+    /// others have stopped. The envelopes that wait for the end of the maintenance must remain for the next chain.
     fn change_consensus_type(&mut self) -> SimResult {
         let members = self.members();
+        if self.rng.chance(700) {
+            self.begin_maintenance(&members)?;
+        }
         let picked = self.rng.pick(&members);
         let down = (members.len() > 2 && self.rng.chance(500)).then_some(picked);
         if let Some(node) = down {
@@ -222,7 +245,27 @@ impl World<Raft> {
         if let Some(node) = down {
             self.release(node);
         }
-        self.expect_cores_stopped(None)
+        self.expect_cores_stopped(None)?;
+        for run in self.running() {
+            for saved in self.unordered_saves(run)?.envelopes {
+                self.invariants.acknowledged.carried_over(saved.envelope.entry());
+            }
+        }
+        Ok(())
+    }
+
+    /// Returns the envelopes that the next chain of a node restores.
+    fn unordered_saves(&mut self, run: Run) -> SimResult<SavedEnvelopes> {
+        let (_, log) = self.wal(run.node).open().map_err(violation)?;
+        let (channel, height) = (&Material::get().channel, self.height(run.node));
+        let state = &*self.state(run);
+        Ok(restore(
+            channel,
+            &log.saved,
+            height,
+            |number| state.block(number),
+            content,
+        ))
     }
 
     fn expect_cores_stopped(&mut self, except: Option<usize>) -> SimResult {
@@ -323,6 +366,9 @@ impl World<Raft> {
         for block in self.invariants.no_fork.chain() {
             if is_config_block(block) {
                 rules = self.protocol.configs.get(block).unwrap_or(rules);
+            } else if stops_clients(rules.bundle().orderer()) {
+                let number = block_number(block);
+                return Err(format!("maintenance: block {number} has envelopes of clients"));
             } else {
                 batch_limits::check(block, &rules.batch().limits)?;
             }
