@@ -25,7 +25,7 @@ pub struct Write {
 pub enum Outcome {
     /// Acknowledged at level `committed`, at this time. The envelope is in the chain.
     Committed(Duration),
-    /// Acknowledged at level `accepted`. The envelope is in the chain after its node's next healthy period.
+    /// Acknowledged at level `accepted`. The envelope is in the chain after the next healthy period.
     Accepted,
     /// The envelope is not in any block.
     Rejected,
@@ -52,7 +52,8 @@ pub struct Read {
     pub blocks: Vec<(Duration, Block)>,
 }
 
-/// A period without faults, in which each member must commit a new envelope.
+/// A period without faults, in which each member must commit a new envelope. Former members have handed over their
+/// envelopes before it begins.
 #[derive(Clone, Debug)]
 pub struct HealthyPeriod {
     pub start: Duration,
@@ -150,8 +151,7 @@ impl History {
 
     /// Whether the chain must contain the envelope.
     fn is_owed(&self, write: &Write) -> bool {
-        let is_next =
-            |period: &&HealthyPeriod| period.start > write.sent && period.members.contains(&write.node);
+        let is_next = |period: &&HealthyPeriod| period.start > write.sent;
         let keeps_disk = |period: &HealthyPeriod| {
             let mut losses = self.lost_disks.iter();
             !losses.any(|(node, at)| *node == write.node && (write.sent..=period.start).contains(at))
@@ -287,6 +287,14 @@ mod tests {
         assert_eq!(history.check(&chain(&[&[1]])), [Lost { write: 0 }]);
         history.lost_disks.push((0, at(1)));
         assert_eq!(history.check(&chain(&[&[1]])), []);
+    }
+
+    #[test]
+    fn missing_accepted_envelope_of_a_former_member_is_lost() {
+        let mut history = history(&[(0, Accepted)]);
+        let (start, end, members) = (at(3), at(6), Vec::new());
+        history.healthy.push(HealthyPeriod { start, end, members });
+        assert_eq!(history.check(&chain(&[&[]])), [Lost { write: 0 }]);
     }
 
     #[test]

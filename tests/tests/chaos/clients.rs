@@ -1,7 +1,8 @@
 //! Writers and readers on every node, which record a timed history.
 
 use std::sync::Arc;
-use std::time::Duration;
+use std::sync::atomic::{AtomicBool, Ordering};
+use std::time::{Duration, Instant};
 
 use protos::block::{data_hash, is_config_block};
 use protos::{BlockNumber, SealedBlock};
@@ -24,6 +25,8 @@ const LEVELS: [Acknowledge; 3] = [
     Acknowledge::Accepted,
 ];
 const WRITE_INTERVAL_MILLIS_MAX: u64 = 1200;
+/// Short enough that each node has acknowledged envelopes that are in no block yet.
+const BUSY_INTERVAL: Duration = Duration::from_millis(20);
 const RESPONSE_TIMEOUT: Duration = Duration::from_secs(10);
 const RECONNECT_DELAY: Duration = Duration::from_millis(300);
 const SMALL_BYTES: usize = 200;
@@ -34,8 +37,14 @@ const STREAM_BLOCKS: u64 = 100;
 /// Number of old blocks that a reader requests between two streams. They may be in the archive.
 const OLD_BLOCKS: u64 = 10;
 
-/// Starts the clients. They run until they are aborted, which leaves the history consistent.
-pub(crate) fn start(cluster: &Cluster, recorder: &Arc<Recorder>, rng: &mut StdRng) -> JoinSet<()> {
+/// Starts the clients. They run until they are aborted, which leaves the history consistent. While `is_busy` is set,
+/// the writers at level `accepted` send small envelopes at a high rate.
+pub(crate) fn start(
+    cluster: &Cluster,
+    recorder: &Arc<Recorder>,
+    is_busy: &Arc<AtomicBool>,
+    rng: &mut StdRng,
+) -> JoinSet<()> {
     let mut tasks = JoinSet::new();
     for node in cluster.all() {
         let mut client = || Client {
@@ -43,6 +52,7 @@ pub(crate) fn start(cluster: &Cluster, recorder: &Arc<Recorder>, rng: &mut StdRn
             target: cluster.target(node),
             signer: cluster.signer(),
             recorder: recorder.clone(),
+            is_busy: is_busy.clone(),
             rng: StdRng::seed_from_u64(rng.random()),
         };
         for level in LEVELS {
@@ -70,6 +80,7 @@ struct Client {
     target: Target,
     signer: EnvelopeSigner,
     recorder: Arc<Recorder>,
+    is_busy: Arc<AtomicBool>,
     rng: StdRng,
 }
 
@@ -87,14 +98,29 @@ impl Client {
         loop {
             let connection = self.connect().await;
             while self.write(&connection, level).await != Outcome::Unknown {
-                let millis = self.rng.random_range(0..WRITE_INTERVAL_MILLIS_MAX);
-                sleep(Duration::from_millis(millis)).await;
+                self.pause(level).await;
+            }
+        }
+    }
+
+    fn is_busy(&self, level: Acknowledge) -> bool {
+        level == Acknowledge::Accepted && self.is_busy.load(Ordering::Relaxed)
+    }
+
+    /// Ends early if the writer becomes busy.
+    async fn pause(&mut self, level: Acknowledge) {
+        let pause = Duration::from_millis(self.rng.random_range(0..WRITE_INTERVAL_MILLIS_MAX));
+        let started = Instant::now();
+        loop {
+            sleep(BUSY_INTERVAL).await;
+            if self.is_busy(level) || started.elapsed() >= pause {
+                return;
             }
         }
     }
 
     async fn write(&mut self, connection: &Connection, level: Acknowledge) -> Outcome {
-        let bytes = if self.rng.random_ratio(1, 15) {
+        let bytes = if !self.is_busy(level) && self.rng.random_ratio(1, 15) {
             LARGE_BYTES
         } else {
             SMALL_BYTES

@@ -9,7 +9,7 @@
 //! | `schedule` | the random choice of faults |
 //! | `faults` | the nodes, and the injection and healing of faults |
 //! | `disk`, `clock` | disks that fill up, hang and lose unsynced writes; clocks that jump |
-//! | `operator` | member changes, and the recovery of a wiped member |
+//! | `operator` | member changes, maintenance mode, the migration to BFT, and the recovery of a wiped member |
 //! | `clients` | writers and readers that each use one node |
 //! | `heavy` | cases with full pipelines |
 //! | `byzantine` | cases with a faulty BFT member |

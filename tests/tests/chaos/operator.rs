@@ -1,5 +1,5 @@
-//! Runs the procedures in `docs/operating/nodes.md`, `bft.md` and `recover.md`. Each step is retried until it
-//! succeeds, because faults continue in the meantime. The caller sets the timeout.
+//! Runs the procedures in `docs/operating/nodes.md`, `bft.md` and `recover.md`, and maintenance mode. Each step is retried
+//! until it succeeds, because faults continue in the meantime. The caller sets the timeout.
 
 use std::sync::Arc;
 use std::time::{Duration, SystemTime};
@@ -8,6 +8,8 @@ use bytes::Bytes;
 use client::config_edit::EditError;
 use client::config_edit::bft_consenter::{self, Enrolment};
 use client::config_edit::consenter::{self, TlsCertificates};
+use client::config_edit::options::set_options;
+use client::config_edit::settings::set_maintenance;
 use client::config_update::UpdateEnvelope;
 use client::genesis::ConsensusKind;
 use configtx::compute_update::compute_update;
@@ -27,13 +29,18 @@ use tokio::time::{sleep, timeout};
 const REQUEST_TIMEOUT: Duration = Duration::from_secs(3);
 const RETRY_DELAY: Duration = Duration::from_millis(300);
 
-/// A procedure on one node.
 #[derive(Clone, Copy, Debug)]
 pub(crate) enum Procedure {
+    /// Adds a spare node to the consenters.
     Add(usize),
+    /// Removes a consenter, which keeps following the channel.
     Remove(usize),
     /// Recovers a member whose disk was wiped.
     Rebuild(usize),
+    /// Switches maintenance mode on and off.
+    Maintain,
+    /// Changes the consensus type from Raft to BFT.
+    Migrate,
 }
 
 struct Node {
@@ -48,7 +55,7 @@ pub(crate) struct Operator {
     nodes: Vec<Node>,
     channel: ChannelId,
     identity: Arc<SigningIdentity>,
-    is_bft: bool,
+    pub(crate) is_bft: bool,
     /// The newest config block seen so far. Nodes that report an older one are behind.
     config_block: SealedBlock,
     /// The current step, for the failure report.
@@ -85,7 +92,8 @@ impl Operator {
         }
     }
 
-    pub(crate) async fn run(&mut self, procedure: Procedure) {
+    /// `members` are the consenters after the procedure.
+    pub(crate) async fn run(&mut self, procedure: Procedure, members: &[usize]) {
         match procedure {
             Procedure::Add(node) => self.add(node).await,
             Procedure::Remove(node) => {
@@ -98,7 +106,29 @@ impl Operator {
                 self.join(node).await;
                 self.add(node).await;
             }
+            Procedure::Maintain => {
+                self.change(|config| set_maintenance(config, true)).await;
+                self.change(|config| set_maintenance(config, false)).await;
+            }
+            Procedure::Migrate => self.migrate(members).await,
         }
+    }
+
+    /// Lowers the timeouts of a BFT channel, so that an outage exceeds them.
+    pub(crate) async fn shorten_timeouts(&mut self) {
+        self.change(with_short_timeouts).await;
+    }
+
+    async fn migrate(&mut self, members: &[usize]) {
+        let nodes = members.iter().map(|node| &self.nodes[*node]);
+        let enrolments: Vec<_> = nodes
+            .map(|node| (node.address.clone(), node.enrolment.clone()))
+            .collect();
+        self.change(|config| set_maintenance(config, true)).await;
+        self.change(|config| with_short_timeouts(bft_consenter::move_to_bft(config, &enrolments)?))
+            .await;
+        self.is_bft = true;
+        self.change(|config| set_maintenance(config, false)).await;
     }
 
     /// Waits until a node's channel info satisfies a condition.
@@ -204,6 +234,17 @@ impl Operator {
         .await;
         responses.into_iter().flatten().flatten().collect()
     }
+}
+
+fn with_short_timeouts(config: Config) -> Result<Config, EditError> {
+    let timeouts = [
+        ("RequestAutoRemoveTimeout", "30s"),
+        ("LeaderHeartbeatTimeout", "1s"),
+        ("ViewChangeTimeout", "2s"),
+        ("ViewChangeResendInterval", "500ms"),
+    ];
+    let changes = timeouts.map(|(name, value)| (name.to_owned(), value.to_owned()));
+    set_options(config, &changes)
 }
 
 fn is_follower(info: &ChannelInfo) -> bool {

@@ -5,6 +5,7 @@ use std::fmt::Write as _;
 use std::fs;
 use std::path::PathBuf;
 use std::sync::Arc;
+use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::{Duration, Instant};
 
 use node_api::participation::ChannelInfo;
@@ -19,16 +20,14 @@ use tokio::time::{sleep, timeout};
 
 use crate::Settings;
 use crate::clients::{self, summarize};
-use crate::faults::{Fault, Kind, Testbed};
+use crate::faults::{Fault, Kind, NODES, Testbed};
 use crate::nodes::{panics, save_logs};
 use crate::operator::{Operator, Procedure};
-use crate::schedule::{Round, Schedule};
+use crate::schedule::{ROUNDS_MIN, Round, Schedule};
 
 /// Timeout for a round and for a progress check. It allows for an overloaded machine.
 const RECOVERY_TIMEOUT: Duration = Duration::from_mins(3);
 const TICK: Duration = Duration::from_millis(20);
-/// Two rounds include every kind of fault, a member change and a wipe.
-const ROUNDS_MIN: usize = 2;
 const FAILURES_SHOWN: usize = 20;
 
 struct Run {
@@ -37,6 +36,8 @@ struct Run {
     operator: Operator,
     schedule: Schedule,
     recorder: Arc<Recorder>,
+    /// Raises the clients' rate while an operator changes the config.
+    is_busy: Arc<AtomicBool>,
     rounds: usize,
     member_changes: usize,
     failures: Vec<String>,
@@ -53,11 +54,12 @@ pub(crate) async fn run(name: &'static str, spec: ClusterSpec, settings: &Settin
         testbed,
         schedule,
         recorder: Recorder::new(),
+        is_busy: Arc::default(),
         rounds: 0,
         member_changes: 0,
         failures: Vec::new(),
     };
-    let mut clients = clients::start(&run.testbed.cluster, &run.recorder, &mut rng);
+    let mut clients = clients::start(&run.testbed.cluster, &run.recorder, &run.is_busy, &mut rng);
     run.rounds(settings.duration).await;
     run.restart_members().await;
     clients.abort_all();
@@ -86,30 +88,47 @@ pub(crate) async fn run(name: &'static str, spec: ClusterSpec, settings: &Settin
 }
 
 impl Run {
+    /// A Raft channel migrates to BFT in its last round.
     async fn rounds(&mut self, duration: Duration) {
         self.await_progress().await;
+        if self.operator.is_bft
+            && timeout(RECOVERY_TIMEOUT, self.operator.shorten_timeouts())
+                .await
+                .is_err()
+        {
+            self.failures
+                .push(format!("timed out while {}", self.operator.step));
+        }
         while self.failures.is_empty()
             && (self.rounds < ROUNDS_MIN
                 || self.recorder.now() < duration
                 || !self.schedule.outdated.is_empty())
         {
             let round = self.schedule.next_round();
-            self.rounds += 1;
-            let event = format!(
-                "round {} at {:.1?}: {:?}",
-                self.rounds,
-                self.recorder.now(),
-                round.procedure
-            );
-            self.testbed.note(&event);
-            if timeout(RECOVERY_TIMEOUT, self.round(round)).await.is_err() {
-                self.failures
-                    .push(format!("{event} timed out while {}", self.operator.step));
-            } else {
-                self.await_progress().await;
-            }
-            self.failures.append(&mut self.testbed.crashes);
+            self.checked_round(round).await;
         }
+        if self.failures.is_empty() && !self.operator.is_bft {
+            let round = self.schedule.round(Procedure::Migrate);
+            self.checked_round(round).await;
+        }
+    }
+
+    async fn checked_round(&mut self, round: Round) {
+        self.rounds += 1;
+        let event = format!(
+            "round {} at {:.1?}: {:?}",
+            self.rounds,
+            self.recorder.now(),
+            round.procedure
+        );
+        self.testbed.note(&event);
+        if timeout(RECOVERY_TIMEOUT, self.round(round)).await.is_err() {
+            self.failures
+                .push(format!("{event} timed out while {}", self.operator.step));
+        } else {
+            self.await_progress().await;
+        }
+        self.failures.append(&mut self.testbed.crashes);
     }
 
     /// Damage that a full disk has done to a member's files may show only at its next start.
@@ -132,7 +151,7 @@ impl Run {
 
     /// Injects the faults while the operator procedure runs, and then waits until all members vote.
     async fn round(&mut self, round: Round) {
-        let (started, (offset, procedure)) = (Instant::now(), round.procedure);
+        let (started, (offset, procedure)) = (Instant::now(), round.procedure.unzip());
         let outdated = round
             .faults
             .iter()
@@ -141,7 +160,10 @@ impl Run {
             .map(|(_, fault)| fault.node)
             .chain(self.schedule.outdated.iter().copied())
             .collect();
-        self.member_changes += usize::from(!matches!(procedure, Procedure::Rebuild(_)));
+        self.member_changes += usize::from(matches!(
+            procedure,
+            Some(Procedure::Add(_) | Procedure::Remove(_))
+        ));
         let (begin, finished) = (Notify::new(), Cell::new(false));
         let inject = async {
             let mut faults = round.faults.iter().peekable();
@@ -156,7 +178,7 @@ impl Run {
                     }
                 }
                 // The procedure may have the same offset as a wipe, which must come first.
-                if offset <= elapsed {
+                if offset <= Some(elapsed) {
                     begin.notify_one();
                 }
                 self.testbed.heal(Instant::now());
@@ -164,7 +186,11 @@ impl Run {
         };
         let operate = async {
             begin.notified().await;
-            self.operator.run(procedure).await;
+            if let Some(procedure) = procedure {
+                self.is_busy.store(true, Ordering::Relaxed);
+                self.operator.run(procedure, &self.schedule.members).await;
+                self.is_busy.store(false, Ordering::Relaxed);
+            }
             finished.set(true);
         };
         tokio::join!(inject, operate);
@@ -183,6 +209,12 @@ impl Run {
         let recover = async {
             for node in &self.schedule.members {
                 self.operator.until(*node, "vote", ChannelInfo::is_ordering).await;
+            }
+            for node in (0..NODES).filter(|node| !self.schedule.members.contains(node)) {
+                let has_none = |info: &ChannelInfo| info.saved_envelopes.is_none();
+                self.operator
+                    .until(node, "hand over its envelopes", has_none)
+                    .await;
             }
             for _ in 0..2 {
                 "waiting for commits".clone_into(&mut self.operator.step);

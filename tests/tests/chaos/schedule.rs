@@ -12,6 +12,34 @@ use crate::operator::Procedure;
 /// The period in which the faults of one round start.
 const ROUND_MILLIS: u64 = 8000;
 
+/// Longer than the timeout of a pending Raft envelope, and than the BFT channel's request timeouts.
+const OUTAGE: Duration = Duration::from_secs(70);
+
+/// The subject of a round.
+#[derive(Clone, Copy)]
+enum Subject {
+    /// A member is added.
+    Addition,
+    /// A member's disk is wiped.
+    Wipe,
+    /// Maintenance mode is switched on and off.
+    Maintenance,
+    /// A member is removed.
+    Removal,
+    /// The channel has no quorum for a long time.
+    Outage,
+}
+
+/// The rounds repeat these subjects.
+const SUBJECTS: [Subject; 5] = [
+    Subject::Addition,
+    Subject::Wipe,
+    Subject::Maintenance,
+    Subject::Removal,
+    Subject::Outage,
+];
+pub(crate) const ROUNDS_MIN: usize = SUBJECTS.len();
+
 /// A small correction, more than the time window of Deliver requests, and more than the lifetime of the certificates.
 const SHIFT_SECONDS: [i64; 3] = [30, 3600, 11 * 365 * 86_400];
 
@@ -32,18 +60,17 @@ const KINDS: [Kind; 13] = [
     Kind::Prune,
 ];
 
-/// Faults and one operator procedure, each with its offset from the start of the round.
+/// Faults and at most one operator procedure, each with its offset from the start of the round.
 pub(crate) struct Round {
     /// Sorted by offset.
     pub(crate) faults: Vec<(Duration, Fault)>,
-    pub(crate) procedure: (Duration, Procedure),
+    pub(crate) procedure: Option<(Duration, Procedure)>,
 }
 
 pub(crate) struct Schedule {
     rng: StdRng,
     /// The consenters after the last generated round.
     pub(crate) members: Vec<usize>,
-    members_min: usize,
     /// The nodes that still run the old binary.
     pub(crate) outdated: Vec<usize>,
     /// The kinds that have not occurred since the last shuffle.
@@ -58,7 +85,6 @@ impl Schedule {
         Self {
             rng,
             members: (0..members).collect(),
-            members_min: members,
             outdated,
             kinds: Vec::new(),
             rounds: 0,
@@ -67,39 +93,60 @@ impl Schedule {
 
     /// A round wipes at most one disk, which is within the fault models of Raft and BFT.
     pub(crate) fn next_round(&mut self) -> Round {
+        let subject = SUBJECTS[self.rounds % SUBJECTS.len()];
         self.rounds += 1;
+        let member = *self.members.choose(&mut self.rng).expect("a member");
+        match subject {
+            Subject::Addition => {
+                let spares: Vec<_> = (0..NODES).filter(|node| !self.members.contains(node)).collect();
+                let spare = *spares.choose(&mut self.rng).expect("a spare");
+                self.members.push(spare);
+                self.round(Procedure::Add(spare))
+            }
+            Subject::Wipe => self.round(Procedure::Rebuild(member)),
+            Subject::Maintenance => self.round(Procedure::Maintain),
+            Subject::Removal => {
+                self.members.retain(|node| *node != member);
+                self.round(Procedure::Remove(member))
+            }
+            Subject::Outage => self.outage(member),
+        }
+    }
+
+    /// Returns a round in which random faults overlap `procedure`.
+    pub(crate) fn round(&mut self, procedure: Procedure) -> Round {
         let count = self.rng.random_range(7..=11);
         let mut faults: Vec<_> = (0..count).map(|_| self.random_fault()).collect();
-        let procedure = if self.rounds.is_multiple_of(2) {
-            let node = *self.members.choose(&mut self.rng).expect("a member");
-            let (offset, wipe) = self.fault(Kind::Wipe, node);
-            faults.push((offset, wipe));
-            (offset, Procedure::Rebuild(node))
-        } else {
-            (self.offset(), self.member_change())
-        };
+        let offset = self.offset();
+        if let Procedure::Rebuild(node) = procedure {
+            faults.push((offset, self.fault(Kind::Wipe, node).1));
+        }
         if self.rng.random()
             && let Some(node) = self.outdated.pop()
         {
             faults.push(self.fault(Kind::Upgrade, node));
         }
         faults.sort_by_key(|(offset, _)| *offset);
+        let procedure = Some((offset, procedure));
         Round { faults, procedure }
     }
 
-    fn member_change(&mut self) -> Procedure {
-        let is_allowed = |node: &usize| self.members.len() > self.members_min || !self.members.contains(node);
-        let allowed: Vec<usize> = (0..NODES).filter(is_allowed).collect();
-        let node = *allowed
-            .choose(&mut self.rng)
-            .expect("a spare or a surplus member");
-        if self.members.contains(&node) {
-            self.members.retain(|member| *member != node);
-            Procedure::Remove(node)
-        } else {
-            self.members.push(node);
-            Procedure::Add(node)
-        }
+    /// Isolates two of the three or four members, and kills `restarted`. Random faults could end the partitions early.
+    fn outage(&mut self, restarted: usize) -> Round {
+        let isolate = |node: &usize| {
+            let fault = Fault {
+                kind: Kind::Partition,
+                node: *node,
+                peers: (0..NODES).filter(|peer| peer != node).collect(),
+                duration: OUTAGE,
+                shift_seconds: 0,
+            };
+            (Duration::ZERO, fault)
+        };
+        let mut faults: Vec<_> = self.members.sample(&mut self.rng, 2).map(isolate).collect();
+        faults.push(self.fault(Kind::Kill, restarted));
+        let procedure = None;
+        Round { faults, procedure }
     }
 
     fn random_fault(&mut self) -> (Duration, Fault) {
