@@ -3,7 +3,7 @@
 use consensus::ClusterMessage;
 
 use super::{Bft, NODES};
-use crate::kernel::{Micros, Rng, World};
+use crate::kernel::{Micros, Rng, SimLog, World};
 
 #[derive(Clone, Copy, Debug)]
 pub enum BftFault {
@@ -116,7 +116,13 @@ impl World<Bft> {
             let window = self
                 .ledger(node)
                 .window_start(self.protocol.options.history.common_bytes);
-            let below = window.min(self.lowest_honest_height());
+            // The node keeps the blocks that a restore must still search.
+            let log = SimLog::open(&self.nodes[node].disk.copy().root(), None).ok();
+            let saved = log
+                .map(|(_, log)| log.saved)
+                .filter(|saved| !saved.envelopes.is_empty());
+            let unsearched = saved.map_or(u64::MAX, |saved| saved.searched.next().0);
+            let below = window.min(self.lowest_honest_height()).min(unsearched);
             self.log(node, || format!("prunes below block {below}"));
             let ledger = &mut self.nodes[node].state.ledger;
             ledger.pruned_below = ledger.pruned_below.max(below);

@@ -39,23 +39,25 @@ mod options;
 mod quorum;
 
 use std::collections::BTreeSet;
+use std::io;
 use std::sync::Arc;
 
 use bytes::Bytes;
 use configtx::bft::faulty_max;
 use consensus::bft::core::{Action, BftCore, Event};
 use consensus::bft::request::{Request, RequestId};
-use consensus::saving::Exits;
+use consensus::saving::{Exits, restore};
 use consensus::ticket::TicketId;
-use consensus::wal::LogWrite;
+use consensus::wal::{LogState, LogWrite, SavedEnvelopes};
 use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
 use orderer::processor;
 use protos::ConfigSeq;
+use protos::wire::common::Block;
 
 use super::Bug;
 use super::kernel::{
-    Fault, LinkEvent, Material, Member, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimResult,
-    World, violation,
+    Fault, LinkEvent, Material, Member, Micros, Node, Protocol, RESERVED_ENVELOPES, Rng, Run, SimLog,
+    SimResult, World, violation,
 };
 use adversary::Adversary;
 use alarms::Alarms;
@@ -303,6 +305,35 @@ impl Protocol for Bft {
 
     fn may_be_refused(world: &World<Self>, run: Run, entry: &Bytes, _: SubmissionKind) -> bool {
         RequestId::from_entry(entry).is_some_and(|id| world.may_be_refused(run, &id))
+    }
+
+    fn is_unlisted(world: &World<Self>, node: usize) -> bool {
+        let state = &world.nodes[node].state;
+        world
+            .state_of(node)
+            .is_some_and(|checks| state.own_entry(node, checks.rules()).is_none())
+    }
+
+    fn open_log(world: &World<Self>, node: usize) -> io::Result<(SimLog, LogState)> {
+        let machine = &world.nodes[node];
+        SimLog::open(&machine.disk.root(), Some(machine.disk_generation))
+    }
+
+    fn restore(world: &World<Self>, node: usize, saved: &SavedEnvelopes) -> io::Result<SavedEnvelopes> {
+        let (channel, ledger) = (&Material::get().channel, world.ledger(node));
+        let read = |number| {
+            ledger
+                .read(number)
+                .map(|block| Block::clone(block))
+                .ok_or("pruned")
+        };
+        Ok(restore(
+            channel,
+            saved,
+            ledger.synced(),
+            read,
+            RequestId::from_entry,
+        ))
     }
 
     fn rules(checks: &Checks) -> &processor::Rules {

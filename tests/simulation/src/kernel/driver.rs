@@ -34,6 +34,7 @@ impl<P: Protocol> World<P> {
     pub fn tick(&mut self, run: Run) -> SimResult {
         self.schedule_for(run, self.nodes[run.node].tick, Self::tick);
         P::on_tick(self, run)?;
+        self.hand_over(run)?;
         self.with_member(run, |member| member.saver.tick(Duration::from_micros(P::TICK.0)));
         self.step(run, Input::Tick.into())
     }
@@ -114,7 +115,7 @@ impl<P: Protocol> World<P> {
             if self.may_fail(run, ticket) {
                 self.invariants.acknowledged.allow_expiry(run, ticket);
             }
-            if !self.resolve_copy(run, ticket, outcome) {
+            if !self.handed_over.remove(&(run, ticket)) && !self.resolve_copy(run, ticket, outcome) {
                 self.invariants.acknowledged.resolved(run, ticket, outcome)?;
             }
         }

@@ -19,7 +19,7 @@
 //! | `network`, `log`, `atomic_file` | links and disks |
 //! | `faults`, `triggers`, `workload` | faults at random times and after protocol events; the clients |
 //! | `operations`, `maintenance` | long outages, maintenance mode and removals under load |
-//! | `saves`, `losses` | saving envelopes; the losses that a core counts |
+//! | `saves`, `losses`, `hand_over` | saving envelopes; the losses that a core counts; the envelopes of a removed node |
 //! | `retries` | clients that submit idempotently, and outages of minutes |
 //! | [`material`] | keys, certificates and envelopes that all seeds share |
 //! | [`trace`] | the hash of a simulation, and its readable lines |
@@ -29,6 +29,7 @@ mod availability;
 mod clock;
 mod driver;
 mod faults;
+mod hand_over;
 mod log;
 mod losses;
 mod maintenance;

@@ -7,6 +7,7 @@ use consensus::wal::LogWrite;
 use ledger::disk::SimDisk;
 use protos::ConsenterId;
 
+use super::hand_over::HandOver;
 use super::losses::Held;
 use super::{Micros, Options, Protocol, Rng, SimLog};
 
@@ -70,6 +71,7 @@ impl<P: Protocol> Node<P> {
 pub struct Process<P: Protocol> {
     pub run: Run,
     pub(super) last_ticket: u64,
+    pub(super) hand_over: HandOver,
     /// `None` while the node is not a consenter.
     pub member: Option<Member<P>>,
     pub state: P::Process,
@@ -80,6 +82,7 @@ impl<P: Protocol> Process<P> {
         Self {
             run,
             last_ticket: 0,
+            hand_over: HandOver::Due(Micros(0)),
             member: None,
             state,
         }

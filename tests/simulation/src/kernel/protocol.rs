@@ -1,17 +1,18 @@
 //! The interface between the kernel and a consensus protocol.
 
 use std::fmt::Debug;
+use std::io;
 
 use bytes::Bytes;
 use consensus::saving::{Exits, Unordered};
 use consensus::ticket::{TicketId, TimerToken};
-use consensus::wal::LogWrite;
+use consensus::wal::{LogState, LogWrite, SavedEnvelopes};
 use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
 use orderer::processor::Rules;
 use protos::ConfigSeq;
 use sdk::broadcast::Acknowledge;
 
-use super::{Fault, LinkEvent, Member, Micros, Rng, Run, SimResult, World};
+use super::{Fault, LinkEvent, Member, Micros, Rng, Run, SimLog, SimResult, World};
 use crate::Bug;
 
 /// An event that every core understands.
@@ -74,6 +75,13 @@ pub trait Protocol: Sized + 'static {
     fn take_exits(core: &mut Self::Core) -> Exits;
     /// Whether a member may have concluded that a working leader keeps refusing a saved envelope.
     fn may_be_refused(world: &World<Self>, run: Run, entry: &Bytes, kind: SubmissionKind) -> bool;
+
+    /// Whether the config of a running node lacks that node, so that it must hand over its saved envelopes.
+    fn is_unlisted(world: &World<Self>, node: usize) -> bool;
+    /// Opens the log of a node that has no core.
+    fn open_log(world: &World<Self>, node: usize) -> io::Result<(SimLog, LogState)>;
+    /// Returns the envelopes of `saved` that are in none of the blocks of a running node.
+    fn restore(world: &World<Self>, node: usize, saved: &SavedEnvelopes) -> io::Result<SavedEnvelopes>;
 
     /// Returns the node's current config.
     fn rules(process: &Self::Process) -> &Rules;

@@ -3,6 +3,7 @@
 
 use std::collections::BTreeMap;
 
+use bytes::Bytes;
 use consensus::ticket::{Outcome, Placement, TicketId};
 use consensus::{Submission, SubmissionKind};
 use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, Position, QUERY};
@@ -177,7 +178,20 @@ impl<P: Protocol> World<P> {
         let SentCopy {
             client, node, stated, ..
         } = self.retries.copies[copy];
-        let bytes = &Material::get().envelopes[client];
+        let admitted = self.admit_idempotent(node, &Material::get().envelopes[client], stated)?;
+        Ok(admitted.map(|(run, ticket, event)| {
+            self.retries.tickets.insert((run, ticket), copy);
+            (run, event)
+        }))
+    }
+
+    /// Passes an idempotent submission through a node's front end. Returns the event for the core, if it accepts the copy.
+    pub(super) fn admit_idempotent(
+        &mut self,
+        node: usize,
+        bytes: &Bytes,
+        stated: Height,
+    ) -> SimResult<Option<(Run, TicketId, P::Event)>> {
         let Some(process) = &mut self.nodes[node].process else {
             return Ok(None);
         };
@@ -194,8 +208,7 @@ impl<P: Protocol> World<P> {
         };
         process.last_ticket += 1;
         let ticket = TicketId(process.last_ticket);
-        self.retries.tickets.insert((process.run, ticket), copy);
-        Ok(P::submit(member, ticket, submission)?.map(|event| (process.run, event)))
+        Ok(P::submit(member, ticket, submission)?.map(|event| (process.run, ticket, event)))
     }
 
     pub fn place(&mut self, run: Run, ticket: TicketId, placement: Placement) {

@@ -81,13 +81,6 @@ impl<P: Protocol> World<P> {
         } else {
             P::finish(self)?;
         }
-        // The envelopes of a node that does not order the channel again stay on its disk.
-        for node in (0..P::NODES)
-            .filter(|node| !self.honest_members().contains(node))
-            .collect::<Vec<_>>()
-        {
-            self.invariants.acknowledged.saved_may_be_lost(node);
-        }
         chain::check(self.invariants.no_fork.chain())?;
         self.invariants
             .acknowledged
@@ -101,7 +94,7 @@ impl<P: Protocol> World<P> {
         loop {
             self.run_until(self.now + PROBE_INTERVAL)?;
             let Some(reason) = self.unsettled() else {
-                for node in self.honest_members() {
+                for node in self.honest() {
                     self.invariants.acknowledged.saved_are_ordered(node);
                 }
                 return Ok(());
@@ -129,6 +122,9 @@ impl<P: Protocol> World<P> {
         }
         if let Some(node) = self.members_in_unplanned_maintenance().first() {
             return Some(format!("node {node} is in maintenance mode"));
+        }
+        if let Some(node) = self.node_that_hands_over() {
+            return Some(format!("node {node} has envelopes to hand over"));
         }
         P::unsettled(self)
             .or_else(|| {

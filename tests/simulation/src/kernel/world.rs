@@ -1,8 +1,12 @@
 //! The state of a simulated cluster, and its event loop.
 
+use std::collections::BTreeSet;
 use std::fmt::Display;
 
+use consensus::ticket::TicketId;
+
 use super::clock::Timeline;
+use super::hand_over::HandOver;
 use super::maintenance::Maintenance;
 use super::network::Network;
 use super::operations::Operations;
@@ -49,6 +53,8 @@ pub struct World<P: Protocol> {
     pub(super) retries: Retries,
     pub(super) maintenance: Maintenance,
     pub operations: Operations,
+    /// The copies that former members have submitted. No client waits for their outcomes.
+    pub handed_over: BTreeSet<(Run, TicketId)>,
     pub trace: Trace,
     pub invariants: Invariants,
     pub protocol: P,
@@ -97,6 +103,7 @@ impl<P: Protocol> World<P> {
             retries: Retries::default(),
             maintenance: Maintenance::default(),
             operations: Operations::default(),
+            handed_over: BTreeSet::new(),
             trace: Trace::default(),
             invariants,
             protocol,
@@ -198,7 +205,8 @@ impl<P: Protocol> World<P> {
     }
 
     pub fn set_member(&mut self, run: Run, member: Option<Member<P>>) {
-        self.process(run).expect("a running process").member = member;
+        let process = self.process(run).expect("a running process");
+        (process.member, process.hand_over) = (member, HandOver::Due(Micros(0)));
     }
 
     pub fn with_member(&mut self, run: Run, change: impl FnOnce(&mut Member<P>)) {

@@ -164,7 +164,6 @@ impl World<Raft> {
         self.nodes[node].state.has_removed_channel = true;
         self.join(node, joins_late);
         self.power_cycle(run);
-        self.invariants.acknowledged.saved_may_be_lost(node);
         Ok(())
     }
 

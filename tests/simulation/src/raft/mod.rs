@@ -44,12 +44,13 @@ mod transport;
 mod wal;
 
 use std::collections::BTreeMap;
+use std::io;
 
 use bytes::Bytes;
 use consensus::raft::core::{Action, Event, Intake, RaftCore};
-use consensus::saving::Exits;
+use consensus::saving::{Exits, content, restore};
 use consensus::ticket::TicketId;
-use consensus::wal::LogWrite;
+use consensus::wal::{LogState, LogWrite, SavedEnvelopes};
 use consensus::{ClusterMessage, ClusterStatus, Submission, SubmissionKind};
 use orderer::processor::Rules;
 use protos::wire::common::Block;
@@ -58,7 +59,8 @@ use sdk::broadcast::Acknowledge;
 
 use super::Bug;
 use super::kernel::{
-    Fault, Invariants, LinkEvent, Material, Member, Micros, Node, Protocol, Rng, Run, SimResult, World,
+    Fault, Invariants, LinkEvent, Material, Member, Micros, Node, Protocol, Rng, Run, SimLog, SimResult,
+    World,
 };
 use crate::invariants::acknowledged::Acknowledged;
 use crate::invariants::durable_first::DurableFirst;
@@ -70,7 +72,7 @@ use crate::invariants::same_voters::SameVoters;
 use crate::invariants::votes::Votes;
 use catch_up::VerifiedBlocks;
 use clients::Clients;
-use config::Configs;
+use config::{Configs, consenters, is_raft};
 use faults::DataLoss;
 use node::{MemberState, NodeState, ProcessState};
 use operator::Request;
@@ -227,6 +229,28 @@ impl Protocol for Raft {
     /// A leader refuses an update that replaces it if no other member can take over.
     fn may_be_refused(_: &World<Self>, _: Run, _: &Bytes, kind: SubmissionKind) -> bool {
         kind == SubmissionKind::Config
+    }
+
+    fn is_unlisted(world: &World<Self>, node: usize) -> bool {
+        let Some(state) = world.state_of(node).filter(|state| is_raft(state.checks.rules())) else {
+            return false;
+        };
+        consenters(state.checks.rules()).is_ok_and(|listed| state.own_id(&listed).is_none())
+    }
+
+    fn open_log(world: &World<Self>, node: usize) -> io::Result<(SimLog, LogState)> {
+        world.wal(node).open()
+    }
+
+    fn restore(world: &World<Self>, node: usize, saved: &SavedEnvelopes) -> io::Result<SavedEnvelopes> {
+        let state = world.state_of(node).ok_or(io::ErrorKind::NotFound)?;
+        let (channel, height) = (&Material::get().channel, state.store.height());
+        let missing = restore(channel, saved, height, |number| state.block(number), content);
+        // Only a disk that has stopped makes a block unreadable.
+        if world.nodes[node].disk.has_stopped() {
+            return Err(io::ErrorKind::Other.into());
+        }
+        Ok(missing)
     }
 
     fn rules(process: &ProcessState) -> &Rules {

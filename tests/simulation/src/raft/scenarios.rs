@@ -8,8 +8,6 @@ use configtx::encode::encode_config_envelope;
 use configtx::maintenance::stops_clients;
 use configtx::validator::propose_config_update;
 use consensus::raft::Limits;
-use consensus::saving::{content, restore};
-use consensus::wal::SavedEnvelopes;
 use consensus::{Submission, SubmissionKind};
 use orderer::processor::Rules;
 use prost::Message as _;
@@ -26,7 +24,7 @@ use super::{NODES, Raft};
 use crate::invariants::batch_limits;
 use crate::kernel::material::{address, nonce_of};
 use crate::kernel::{
-    Material, Micros, Participants, Protocol as _, RESERVED_ENVELOPES, Run, SimResult, World, block_number,
+    Material, Micros, Participants, Protocol as _, RESERVED_ENVELOPES, SimResult, World, block_number,
     violation,
 };
 
@@ -247,25 +245,15 @@ impl World<Raft> {
         }
         self.expect_cores_stopped(None)?;
         for run in self.running() {
-            for saved in self.unordered_saves(run)?.envelopes {
+            let (_, log) = Raft::open_log(self, run.node).map_err(violation)?;
+            for saved in Raft::restore(self, run.node, &log.saved)
+                .map_err(violation)?
+                .envelopes
+            {
                 self.invariants.acknowledged.carried_over(saved.envelope.entry());
             }
         }
         Ok(())
-    }
-
-    /// Returns the envelopes that the next chain of a node restores.
-    fn unordered_saves(&mut self, run: Run) -> SimResult<SavedEnvelopes> {
-        let (_, log) = self.wal(run.node).open().map_err(violation)?;
-        let (channel, height) = (&Material::get().channel, self.height(run.node));
-        let state = &*self.state(run);
-        Ok(restore(
-            channel,
-            &log.saved,
-            height,
-            |number| state.block(number),
-            content,
-        ))
     }
 
     fn expect_cores_stopped(&mut self, except: Option<usize>) -> SimResult {

@@ -37,8 +37,10 @@ impl Wal for NodeWal {
         retire(&self.load(channel)?, origin).map_or(Ok(()), |write| self.write(&[(channel.clone(), write)]))
     }
 
-    fn remove(&self, _: &ChannelId) -> Result<(), LogError> {
-        SimLog::remove(&self.root).map_err(failed)
+    fn remove(&self, channel: &ChannelId) -> Result<(), LogError> {
+        let saved = self.load(channel)?.saved;
+        SimLog::remove(&self.root).map_err(failed)?;
+        self.write(&[(channel.clone(), LogWrite::replacing_saved(saved))])
     }
 }
 

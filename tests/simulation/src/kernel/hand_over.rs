@@ -1,0 +1,108 @@
+//! A node that the config no longer lists submits its saved envelopes to the consenters.
+//!
+//! The production code searches the blocks and selects the copies. Unlike a real node, a simulated one does not wait
+//! before it submits, even if it is behind, because only Fabric's leaders need that.
+
+use bytes::Bytes;
+use consensus::SubmissionKind;
+use consensus::saving::{Copies, next_copies};
+use consensus::wal::{LogWrite, SavedEnvelopes};
+use protos::Height;
+
+use super::{Micros, Protocol, Run, SimResult, World};
+use crate::Bug;
+
+/// The range of the time between two searches, in milliseconds.
+const ROUND_MILLIS: (u64, u64) = (200, 2_000);
+
+/// What a process knows of the envelopes that it must hand over.
+#[derive(Clone, Copy, PartialEq, Eq)]
+pub(super) enum HandOver {
+    /// The log may have saved envelopes, and is read again at this time.
+    Due(Micros),
+    /// The log has had no envelopes to hand over since the last core ended.
+    Done,
+}
+
+impl<P: Protocol> World<P> {
+    /// Runs at each tick.
+    pub(super) fn hand_over(&mut self, run: Run) -> SimResult {
+        if self.hand_over_time(run.node).is_none_or(|time| self.now < time) {
+            return Ok(());
+        }
+        let Ok(saved) = self.search_saved(run) else {
+            return self.disk_failed(run);
+        };
+        let copies = next_copies(&saved, self.is_in_maintenance(run.node));
+        let next = if saved.envelopes.is_empty() {
+            HandOver::Done
+        } else {
+            HandOver::Due(self.now + self.rng.millis(ROUND_MILLIS.0, ROUND_MILLIS.1))
+        };
+        self.process(run).ok_or("the node is down")?.hand_over = next;
+        copies.map_or(Ok(()), |copies| self.send_copies(run, &copies))
+    }
+
+    pub(super) fn node_that_hands_over(&self) -> Option<usize> {
+        (0..P::NODES).find(|node| self.hand_over_time(*node).is_some())
+    }
+
+    fn hand_over_time(&self, node: usize) -> Option<Micros> {
+        let process = self.nodes[node].process.as_ref()?;
+        let HandOver::Due(time) = process.hand_over else {
+            return None;
+        };
+        let is_exempt = self.nodes[node].is_byzantine || self.has_bug(Bug::NoHandOver);
+        (process.member.is_none() && !is_exempt && P::is_unlisted(self, node)).then_some(time)
+    }
+
+    /// Stores and returns the saved envelopes that are in none of the node's blocks. Config updates are left out,
+    /// because the simulated operators repeat them.
+    fn search_saved(&mut self, run: Run) -> std::io::Result<SavedEnvelopes> {
+        let (mut log, stored) = P::open_log(self, run.node)?;
+        if stored.identity.is_some_and(|own| own.is_copied()) {
+            return Ok(SavedEnvelopes::default());
+        }
+        let mut saved = P::restore(self, run.node, &stored.saved)?;
+        if saved.searched < stored.saved.searched {
+            return Ok(stored.saved);
+        }
+        saved.envelopes.retain(|one| one.kind == SubmissionKind::Normal);
+        if saved != stored.saved && !stored.saved.envelopes.is_empty() {
+            log.append(&LogWrite::replacing_saved(saved.clone()))?;
+            log.sync()?;
+        }
+        Ok(saved)
+    }
+
+    /// Some copies arrive long after the node has sent others, or has become a consenter again.
+    fn send_copies(&mut self, run: Run, copies: &Copies) -> SimResult {
+        let mut members = self.honest_members();
+        members.retain(|node| self.reaches(run.node, *node));
+        let Some(node) = self.rng.try_pick(&members) else {
+            return Ok(());
+        };
+        let (envelopes, stated) = (copies.envelopes.clone(), copies.absent_below);
+        self.log(run.node, || {
+            format!(
+                "hands over {} envelopes to n{node}, height {stated}",
+                envelopes.len()
+            )
+        });
+        let delay = self.rng.millis(1, 20);
+        self.schedule_on(node, delay, move |world| {
+            envelopes
+                .iter()
+                .try_for_each(|(_, bytes)| world.receive_handed_over(node, bytes, stated))
+        });
+        Ok(())
+    }
+
+    fn receive_handed_over(&mut self, node: usize, bytes: &Bytes, stated: Height) -> SimResult {
+        let Some((run, ticket, event)) = self.admit_idempotent(node, bytes, stated)? else {
+            return Ok(());
+        };
+        self.handed_over.insert((run, ticket));
+        self.step(run, event)
+    }
+}
