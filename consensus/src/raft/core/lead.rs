@@ -481,10 +481,11 @@ impl Proposer<'_> {
         }
     }
 
-    /// An owner that has left hands its saved envelopes over as idempotent submissions, so these are remembered too.
+    /// An owner that has left hands its saved envelopes over as idempotent submissions, so its envelopes are remembered too.
+    /// Even one that needs no save may have been saved with a later one.
     fn order_normal(&mut self, leading: &mut LeaderState, queued: QueuedEnvelope, may_have_left: bool) {
         let stated = queued.envelope.idempotent_height();
-        let key = (stated.is_some() || (queued.is_saved && may_have_left)).then(|| self.key(&queued));
+        let key = (stated.is_some() || may_have_left).then(|| self.key(&queued));
         if key
             .zip(stated)
             .is_some_and(|(key, stated)| leading.may_have_ordered(key, stated))

@@ -176,8 +176,14 @@ fn fabric_leader_gets_another_copy_only_after_maintenance() {
 
 #[test]
 fn hand_over_does_not_repeat_the_copy_in_the_leaders_batch() {
+    for needs_save in [true, false] {
+        hand_over_while_the_leader_has_a_copy(needs_save);
+    }
+}
+
+fn hand_over_while_the_leader_has_a_copy(needs_save: bool) {
     let (mut world, leader, removed) = three();
-    world.batch = 100;
+    (world.batch, world.needs_save) = (100, needs_save);
     update(&mut world, leader, "larger batches");
     let remaining: Vec<_> = (1..=3).filter(|id| *id != removed).collect();
     world.reconfigure(leader, consenters(&remaining), "remove");
