@@ -60,7 +60,8 @@ impl<P: Protocol> World<P> {
     /// because the simulated operators repeat them.
     fn search_saved(&mut self, run: Run) -> std::io::Result<SavedEnvelopes> {
         let (mut log, stored) = P::open_log(self, run.node)?;
-        if stored.identity.is_some_and(|own| own.is_copied()) {
+        // The original of a copied Raft log may forward the envelopes too.
+        if !P::BYZANTINE && stored.identity.is_some_and(|own| own.is_copied()) {
             return Ok(SavedEnvelopes::default());
         }
         let mut saved = P::restore(self, run.node, &stored.saved)?;
