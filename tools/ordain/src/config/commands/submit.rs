@@ -62,7 +62,7 @@ impl Args {
             yes: self.yes,
             preflight: self.preflight,
             copies: self.copies.clone(),
-            show: self.show,
+            show: self.show.clone(),
             restarts: self.restarts,
             ..ChangeArgs::new(self.send.clone())
         };

@@ -7,7 +7,7 @@ use super::report::Report;
 use super::terminal;
 use crate::{Failure, output};
 
-#[derive(Clone, Copy, Debug, clap::Args)]
+#[derive(Clone, Debug, clap::Args)]
 #[command(next_help_heading = "Showing")]
 pub(crate) struct ShowArgs {
     /// Print the result as a single-line JSON object instead of text.
