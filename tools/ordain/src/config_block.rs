@@ -12,7 +12,6 @@ use configtx::{Bundle, keys, known_good};
 use protos::block::data_hash;
 use protos::{ChannelId, SealedBlock};
 
-use crate::joining::record::refuse_replacement;
 use crate::{Failure, files};
 
 pub(crate) fn read_block(path: &Path) -> Result<SealedBlock, Failure> {
@@ -43,7 +42,7 @@ pub(crate) fn new_genesis(config: &Bundle, channel: &ChannelId) -> Result<Sealed
 /// An existing file is replaced only if it holds a block of a channel that has the same name, and has never run.
 pub(crate) fn check_replaceable(path: &Path, channel: &ChannelId) -> Result<(), Failure> {
     check_same_channel(path, channel)?;
-    refuse_replacement(path)
+    files::refuse_replacement(path)
 }
 
 pub(crate) fn check_same_channel(path: &Path, channel: &ChannelId) -> Result<(), Failure> {

@@ -7,16 +7,19 @@ use std::path::{Path, PathBuf};
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use client::genesis::FirstJoins;
 use input::file::{BYTES_MAX, read_stream};
 use protos::SealedBlock;
 use sdk::atomic_file::{AtomicFile, copy_owner};
 use serde_json::json;
 
-use crate::joining::record;
 use crate::{Failure, output};
 
 /// New files are private, because a message may contain a private key.
 const NEW_FILE_MODE: u32 = 0o600;
+
+/// The extension that clients add to the genesis block's name for their newest config.
+pub(super) const SAVED_CONFIG: &str = "latest";
 
 const STDOUT: &str = "/dev/stdout";
 
@@ -126,13 +129,40 @@ pub(super) fn replace(path: &Path, content: &[u8], new_mode: u32) -> Result<(), 
 /// Fails if `content` would replace a backup, or the genesis block of a channel that has run.
 pub(super) fn check_overwrite(path: &Path, content: &[u8]) -> Result<(), Failure> {
     client::backup::refuse_overwrite(path)?;
-    record::refuse_replacement(path).or_else(|refusal| {
-        let new = SealedBlock::from_bytes(content.to_vec().into());
-        let old = crate::config_block::read_block(path)?;
-        new.is_ok_and(|new| new.hash() == old.hash())
-            .then_some(())
-            .ok_or(refusal)
-    })
+    let is_same = |old: SealedBlock| {
+        SealedBlock::from_bytes(content.to_vec().into()).is_ok_and(|new| new.hash() == old.hash())
+    };
+    if block_in(path).is_none_or(is_same) {
+        return Ok(());
+    }
+    refuse_replacement(path)
+}
+
+/// Fails if `path` has the genesis block of a channel that has run. The guard against a second chain needs that block.
+pub(super) fn refuse_replacement(path: &Path) -> Result<(), Failure> {
+    let Some(block) = block_in(path) else {
+        return Ok(());
+    };
+    let has_joins = FirstJoins::beside(path, &block).is_some_and(|record| !record.nodes().is_empty());
+    // The saved config names its genesis block (docs/spec/clients.md).
+    let saved = read(&path.with_added_extension(SAVED_CONFIG)).unwrap_or_default();
+    if !has_joins && !String::from_utf8_lossy(&saved).contains(&hex::encode(block.hash())) {
+        return Ok(());
+    }
+    Err(Failure::new(format!(
+        "cannot replace {}: its channel has run before, and this genesis block guards it against a second chain",
+        path.display()
+    ))
+    .hint(
+        "keep using that block, and see docs/operating/recover.md#a-lost-disk if a node has lost the channel. To \
+         abandon the channel, delete the file",
+    ))
+}
+
+fn block_in(path: &Path) -> Option<SealedBlock> {
+    // Reading a pipe would block.
+    let content = path.is_file().then(|| read(path))?.ok()?;
+    SealedBlock::from_bytes(content.into()).ok()
 }
 
 fn try_replace(path: &Path, content: &[u8], new_mode: u32) -> io::Result<()> {

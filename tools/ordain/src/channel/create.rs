@@ -20,7 +20,7 @@ use crate::config_block::{
 };
 use crate::connect::{await_response, connection_file};
 use crate::joining::{Node, checks, join, record, refuse_plan, survey};
-use crate::{Failure, membership, output};
+use crate::{Failure, files, membership, output};
 
 const POLL_INTERVAL: Duration = Duration::from_millis(200);
 
@@ -117,7 +117,7 @@ impl Args {
             if self.start_over {
                 record::start_over(&path)?;
             } else {
-                record::refuse_replacement(&path)
+                files::refuse_replacement(&path)
                     .map_err(|failure| failure.and_hint("or pass --start-over"))?;
             }
         }

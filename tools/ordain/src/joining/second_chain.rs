@@ -19,11 +19,12 @@ use sdk::participation::AdminClient;
 use tokio::time::timeout;
 
 use super::checks::{TIMEOUT, has_channel};
-use super::record::{self, SAVED_CONFIG};
+use super::record;
 use crate::Failure;
 use crate::config_block::{config_in_block, read_block, refuse_faults};
 use crate::connect::{is_same_address, sdk_client, tls_for};
 use crate::consenters::is_same_node;
+use crate::files::SAVED_CONFIG;
 use crate::lookup::history::fetch;
 use crate::quorum::reports::Report;
 use crate::survey::Survey;

@@ -7,7 +7,6 @@ use std::collections::BTreeSet;
 use std::path::{Path, PathBuf};
 use std::time::Duration;
 
-use client::status::at_bare_quorum;
 use consensus::{ClusterStatus, Requirements};
 use node_api::participation::stalled;
 use node_api::participation::{Relation, Status as ChannelStatus};
@@ -462,7 +461,12 @@ fn missing_members(consensus: &ConsensusInfo) -> Option<Reason> {
     let is_bft = Requirements::for_type(&consensus.kind).signature_quorum;
     let consequence = match cluster.active.len().checked_sub(cluster.quorum) {
         None => String::new(), // the channel has stopped, which is reported separately
-        Some(0) => at_bare_quorum(is_bft).to_owned(),
+        // A BFT member also responds while it cannot vote.
+        Some(0) if is_bft => {
+            "; the channel has stopped unless all other members vote, which only their own status shows"
+                .to_owned()
+        }
+        Some(0) => "; if one more node fails, the channel stops".to_owned(),
         Some(spare) => format!("; {spare} more can fail without stopping the channel"),
     };
     // Members that collect signatures communicate with each other, not only with the leader.
