@@ -158,7 +158,7 @@ impl World<Bft> {
     /// A member may report an unknown outcome for a copy that states a height below its common window.
     pub(super) fn note_submitted(&mut self, run: Run, ticket: TicketId, request: &Request) {
         // A former member must never cause a repeat, whatever height it states.
-        if self.handed_over.contains(&(run, ticket)) {
+        if self.handed_over.contains_key(&(run, ticket)) {
             return;
         }
         let stated = request.submission.envelope.absent_below();

@@ -227,7 +227,7 @@ impl Acknowledged {
         self.change_saved(node, &State::Open);
     }
 
-    /// Records a permitted loss of one envelope that an earlier run of a node has saved.
+    /// Records that one envelope, which an earlier run of a node has saved, needs no entry of its own.
     pub fn may_be_lost(&mut self, node: usize, entry: &Bytes) {
         for ((run, _), promise) in &mut self.promises {
             if run.node == node && promise.state == State::Saved && promise.identity == entry {

@@ -115,7 +115,7 @@ impl<P: Protocol> World<P> {
             if self.may_fail(run, ticket) {
                 self.invariants.acknowledged.allow_expiry(run, ticket);
             }
-            if !self.handed_over.remove(&(run, ticket)) && !self.resolve_copy(run, ticket, outcome) {
+            if !self.resolve_handed_over(run, ticket, outcome) && !self.resolve_copy(run, ticket, outcome) {
                 self.invariants.acknowledged.resolved(run, ticket, outcome)?;
             }
         }

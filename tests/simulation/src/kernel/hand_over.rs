@@ -3,9 +3,12 @@
 //! The production code searches the blocks and selects the copies. Unlike a real node, a simulated one does not wait
 //! before it submits, even if it is behind, because only Fabric's leaders need that.
 
+use std::mem::take;
+
 use bytes::Bytes;
 use consensus::SubmissionKind;
 use consensus::saving::{Copies, next_copies};
+use consensus::ticket::{Outcome, TicketId};
 use consensus::wal::{LogWrite, SavedEnvelopes};
 use protos::Height;
 
@@ -22,6 +25,13 @@ pub(super) enum HandOver {
     Due(Micros),
     /// The log has had no envelopes to hand over since the last core ended.
     Done,
+}
+
+/// A saved envelope that a former member has submitted.
+pub struct HandedOver {
+    owner: Run,
+    id: u64,
+    entry: Bytes,
 }
 
 impl<P: Protocol> World<P> {
@@ -68,7 +78,12 @@ impl<P: Protocol> World<P> {
         if saved.searched < stored.saved.searched {
             return Ok(stored.saved);
         }
-        saved.envelopes.retain(|one| one.kind == SubmissionKind::Normal);
+        let merged = self
+            .process(run)
+            .map_or_default(|process| take(&mut process.merged));
+        saved
+            .envelopes
+            .retain(|one| one.kind == SubmissionKind::Normal && !merged.contains(&one.id));
         if saved != stored.saved && !stored.saved.envelopes.is_empty() {
             log.append(&LogWrite::replacing_saved(saved.clone()))?;
             log.sync()?;
@@ -92,18 +107,39 @@ impl<P: Protocol> World<P> {
         });
         let delay = self.rng.millis(1, 20);
         self.schedule_on(node, delay, move |world| {
-            envelopes
-                .iter()
-                .try_for_each(|(_, bytes)| world.receive_handed_over(node, bytes, stated))
+            envelopes.into_iter().try_for_each(|(id, entry)| {
+                let owner = run;
+                world.receive_handed_over(node, HandedOver { owner, id, entry }, stated)
+            })
         });
         Ok(())
     }
 
-    fn receive_handed_over(&mut self, node: usize, bytes: &Bytes, stated: Height) -> SimResult {
-        let Some((run, ticket, event)) = self.admit_idempotent(node, bytes, stated)? else {
+    fn receive_handed_over(&mut self, node: usize, copy: HandedOver, stated: Height) -> SimResult {
+        let Some((run, ticket, event)) = self.admit_idempotent(node, &copy.entry, stated)? else {
             return Ok(());
         };
-        self.handed_over.insert((run, ticket));
+        self.handed_over.insert((run, ticket), (copy, stated));
         self.step(run, event)
+    }
+
+    /// Returns false unless the ticket belongs to a copy from a former member. No search finds the block of a copy that a
+    /// client had already got ordered once, so only the response ends its hand-over.
+    pub(super) fn resolve_handed_over(&mut self, run: Run, ticket: TicketId, outcome: &Outcome) -> bool {
+        let Some((copy, stated)) = self.handed_over.remove(&(run, ticket)) else {
+            return false;
+        };
+        let older = outcome.as_ref().ok().filter(|number| number.0 < stated.0);
+        let block = older.and_then(|number| self.invariants.no_fork.get(*number));
+        let data = block.and_then(|block| block.data.as_ref());
+        if data.is_some_and(|data| data.data.contains(&copy.entry)) {
+            self.invariants
+                .acknowledged
+                .may_be_lost(copy.owner.node, &copy.entry);
+            if let Some(process) = self.process(copy.owner) {
+                process.merged.insert(copy.id);
+            }
+        }
+        true
     }
 }

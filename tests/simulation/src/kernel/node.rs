@@ -1,5 +1,7 @@
 //! A simulated node. Its state has three layers with different lifetimes: machine, process and channel member.
 
+use std::collections::BTreeSet;
+
 use consensus::Peer;
 use consensus::saving::{Saver, Unordered as _};
 use consensus::ticket::TimerToken;
@@ -72,6 +74,8 @@ pub struct Process<P: Protocol> {
     pub run: Run,
     pub(super) last_ticket: u64,
     pub(super) hand_over: HandOver,
+    /// The ids of the saved envelopes that a consenter has found in a block that this node had already searched.
+    pub(super) merged: BTreeSet<u64>,
     /// `None` while the node is not a consenter.
     pub member: Option<Member<P>>,
     pub state: P::Process,
@@ -83,6 +87,7 @@ impl<P: Protocol> Process<P> {
             run,
             last_ticket: 0,
             hand_over: HandOver::Due(Micros(0)),
+            merged: BTreeSet::new(),
             member: None,
             state,
         }

@@ -1,12 +1,13 @@
 //! The state of a simulated cluster, and its event loop.
 
-use std::collections::BTreeSet;
+use std::collections::BTreeMap;
 use std::fmt::Display;
 
 use consensus::ticket::TicketId;
+use protos::Height;
 
 use super::clock::Timeline;
-use super::hand_over::HandOver;
+use super::hand_over::{HandOver, HandedOver};
 use super::maintenance::Maintenance;
 use super::network::Network;
 use super::operations::Operations;
@@ -53,8 +54,8 @@ pub struct World<P: Protocol> {
     pub(super) retries: Retries,
     pub(super) maintenance: Maintenance,
     pub operations: Operations,
-    /// The copies that former members have submitted. No client waits for their outcomes.
-    pub handed_over: BTreeSet<(Run, TicketId)>,
+    /// The copies that former members have submitted, with their stated heights.
+    pub handed_over: BTreeMap<(Run, TicketId), (HandedOver, Height)>,
     pub trace: Trace,
     pub invariants: Invariants,
     pub protocol: P,
@@ -103,7 +104,7 @@ impl<P: Protocol> World<P> {
             retries: Retries::default(),
             maintenance: Maintenance::default(),
             operations: Operations::default(),
-            handed_over: BTreeSet::new(),
+            handed_over: BTreeMap::new(),
             trace: Trace::default(),
             invariants,
             protocol,
@@ -207,6 +208,7 @@ impl<P: Protocol> World<P> {
     pub fn set_member(&mut self, run: Run, member: Option<Member<P>>) {
         let process = self.process(run).expect("a running process");
         (process.member, process.hand_over) = (member, HandOver::Due(Micros(0)));
+        process.merged.clear();
     }
 
     pub fn with_member(&mut self, run: Run, change: impl FnOnce(&mut Member<P>)) {
