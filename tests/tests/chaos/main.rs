@@ -34,6 +34,7 @@ use std::path::PathBuf;
 use std::process::ExitCode;
 use std::time::{Duration, Instant};
 
+use client::genesis::ConsensusKind;
 use tests::cases;
 use tests::fixture::cases::Suite;
 use tests::fixture::cluster::{ClusterSpec, netns};
@@ -102,12 +103,12 @@ fn main() -> ExitCode {
 }
 
 async fn raft_history_is_consistent_under_random_faults() {
-    run::run(
-        "raft",
-        ClusterSpec::with_members(3),
-        &Settings::from_environment(),
-    )
-    .await;
+    // The migration to BFT needs the keys of a BFT cluster.
+    let spec = ClusterSpec {
+        consensus: ConsensusKind::Etcdraft,
+        ..ClusterSpec::bft(3)
+    };
+    run::run("raft", spec, &Settings::from_environment()).await;
 }
 
 async fn bft_history_is_consistent_under_random_faults() {
