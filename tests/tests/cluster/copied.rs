@@ -31,6 +31,13 @@ fn copy(from: &std::path::Path, to: &std::path::Path) {
     assert!(copied.expect("cp starts").success());
 }
 
+/// Replaces the files of a stopped node by copies.
+pub(crate) fn relocate(cluster: &Cluster, node: usize) {
+    let backup = back_up(cluster, node);
+    cluster.members[node].wipe();
+    copy(&backup.join("."), cluster.members[node].folder());
+}
+
 /// Node 2 is backed up and then commits more blocks with node 0. Both fail, and node 2 is restored from the backup.
 async fn with_an_old_copy(oracle: &Oracle, in_place: bool) -> Cluster {
     let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
@@ -77,9 +84,7 @@ pub(crate) async fn relocated_members_resume_ordering_after_accept_copy() {
     cluster.orders(&all, &oracle).await;
     cluster.stop(&all);
     for node in &all {
-        let backup = back_up(&cluster, *node);
-        cluster.members[*node].wipe();
-        copy(&backup.join("."), cluster.members[*node].folder());
+        relocate(&cluster, *node);
     }
     cluster.launch(&all);
     assert_does_not_vote(&cluster, &all).await;

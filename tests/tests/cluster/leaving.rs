@@ -199,6 +199,14 @@ pub(crate) async fn bft_member_removed_while_down_hands_over_after_maintenance()
     hand_over_after_maintenance(&ClusterSpec::bft(5), Who::Follower).await;
 }
 
+pub(crate) async fn bft_member_hands_over_from_a_copied_log() {
+    let mut leaving = Leaving::start(&ClusterSpec::bft(5), Who::Follower).await;
+    leaving.remove_while_down().await;
+    super::copied::relocate(&leaving.cluster, leaving.node);
+    leaving.cluster.launch(&[leaving.node]);
+    leaving.assert_ordered_once(&[]).await;
+}
+
 pub(crate) async fn removed_node_hands_over_a_config_update() {
     let mut leaving = Leaving::start(&raft(), Who::Leader).await;
     let (node, through) = (leaving.node, leaving.others[0]);

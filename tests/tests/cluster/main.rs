@@ -211,6 +211,7 @@ fn main() -> ExitCode {
         leaving::raft_node_removed_while_down_hands_over_after_maintenance,
         leaving::bft_member_removed_while_down_hands_over_after_maintenance,
         leaving::removed_node_hands_over_a_config_update,
+        leaving::bft_member_hands_over_from_a_copied_log,
         leaving::follower_searches_its_blocks_before_it_prunes_them,
         leaving::raft_node_orders_its_saves_after_a_rejoin,
         leaving::bft_member_orders_its_saves_after_a_rejoin,

@@ -151,7 +151,9 @@ impl HandOver {
         }
         let config = rules.bundle();
         let is_unlisted = matches!(self.node.role(config), Ok(ConfiguredRole::Follower));
-        if !is_unlisted || block_in_place(|| saved.is_copied())? {
+        // BFT members match the original's envelopes with those of a copy. A Raft leader cannot.
+        let is_matched = Requirements::for_config(config).rejects_duplicates;
+        if !is_unlisted || (!is_matched && block_in_place(|| saved.is_copied())?) {
             return Ok(());
         }
         let is_in_maintenance = sight == Sight::Current && stops_clients(config.orderer());

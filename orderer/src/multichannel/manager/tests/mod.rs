@@ -501,7 +501,7 @@ async fn stopping_node_does_not_remove_an_unopened_channel() {
     let manager = reopen(folder.path()).await;
     manager.close_intake();
     let refusal = manager
-        .remove(ChannelId::parse("slow").unwrap())
+        .remove(ChannelId::parse("slow").unwrap(), OnRemoval::Keep)
         .await
         .unwrap_err();
     assert!(
