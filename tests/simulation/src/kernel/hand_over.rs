@@ -1,7 +1,7 @@
 //! A node that the config no longer lists submits its saved envelopes to the consenters.
 //!
-//! The production code searches the blocks and selects the copies. Unlike a real node, a simulated one does not wait
-//! before it submits, even if it is behind, because only Fabric's leaders need that.
+//! The production code searches the blocks and selects the copies. Unlike a real node, a simulated one has no delay,
+//! which only Fabric's leaders need, and waits only for the consenters' config instead of all their blocks.
 
 use std::mem::take;
 
@@ -91,10 +91,14 @@ impl<P: Protocol> World<P> {
         Ok(saved)
     }
 
-    /// Some copies arrive long after the node has sent others, or has become a consenter again.
+    /// Sends nothing while a reachable consenter has a newer config, which may list this node again.
     fn send_copies(&mut self, run: Run, copies: &Copies) -> SimResult {
         let mut members = self.honest_members();
         members.retain(|node| self.reaches(run.node, *node));
+        let sequence = |node: usize| Some(P::rules(self.state_of(node)?).bundle().sequence());
+        if members.iter().any(|node| sequence(*node) > sequence(run.node)) {
+            return Ok(());
+        }
         let Some(node) = self.rng.try_pick(&members) else {
             return Ok(());
         };

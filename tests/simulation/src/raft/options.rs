@@ -127,16 +127,7 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
     let updates = rng.maybe_interval(600, 500, 4_000);
     let operations = rng.maybe_interval(700, 1_000, 8_000).filter(|_| membership);
     let previous_release = rng.maybe_rate(300, 700);
-    let mut scenarios = Scenarios {
-        add_member: membership && rng.chance(400),
-        remove_member: membership && rng.chance(500),
-        restart_members: false,
-        lasting_fault: false,
-        stay_connected: false,
-        change_type: rng.chance(300),
-        force_recovery: false,
-        verify_as_client: rng.chance(200),
-    };
+    let mut scenarios = draw_scenarios(rng, membership);
     let mut timing = Rng::new(rng.fork().next_u64());
     faults.push((Fault::SlowSync, timing.maybe_interval(150, 2_000, 8_000)));
     scenarios.stay_connected = timing.chance(700);
@@ -186,6 +177,20 @@ pub(super) fn draw(rng: &mut Rng) -> (Options<DataLoss>, Triggers<DataLoss>, Raf
         scenarios,
     };
     (common, triggers, raft)
+}
+
+/// The other scenarios are drawn from separate generators.
+fn draw_scenarios(rng: &mut Rng, membership: bool) -> Scenarios {
+    Scenarios {
+        add_member: membership && rng.chance(400),
+        remove_member: membership && rng.chance(500),
+        restart_members: false,
+        lasting_fault: false,
+        stay_connected: false,
+        change_type: rng.chance(300),
+        force_recovery: false,
+        verify_as_client: rng.chance(200),
+    }
 }
 
 fn draw_links(rng: &mut Rng) -> LinkQuality {
