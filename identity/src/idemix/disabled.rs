@@ -11,78 +11,78 @@
 #[error("this binary was built without the Cargo feature `idemix`")]
 pub struct Error;
 
-pub(crate) struct Credential<'a> {
-    pub(crate) encoded: &'a [u8],
-    pub(crate) secret: &'a [u8],
-    pub(crate) unit: &'a str,
-    pub(crate) role: u8,
-    pub(crate) enrolment_id: &'a str,
-    pub(crate) revocation_information: &'a [u8],
+pub struct Credential<'a> {
+    pub encoded: &'a [u8],
+    pub secret: &'a [u8],
+    pub unit: &'a str,
+    pub role: u8,
+    pub enrolment_id: &'a str,
+    pub revocation_information: &'a [u8],
 }
 
 #[derive(Clone)]
-pub(crate) enum Pseudonym {}
+pub enum Pseudonym {}
 
 impl Pseudonym {
-    pub(crate) fn decode(_: &[u8]) -> Result<Self, Error> {
+    pub fn decode(_: &[u8]) -> Result<Self, Error> {
         Err(Error)
     }
 
-    pub(crate) fn to_bytes(&self) -> Vec<u8> {
+    pub fn to_bytes(&self) -> Vec<u8> {
         match *self {}
     }
 }
 
-pub(crate) struct IssuerKey;
+pub struct IssuerKey;
 
 impl IssuerKey {
-    pub(crate) fn decode(_: &[u8]) -> Result<Self, Error> {
+    pub fn decode(_: &[u8]) -> Result<Self, Error> {
         Ok(Self)
     }
 
-    pub(crate) fn verify_credential(&self, _: &Credential<'_>) -> Result<(), Error> {
+    pub fn verify_credential(&self, _: &Credential<'_>) -> Result<(), Error> {
         Ok(())
     }
 
-    pub(crate) fn verify_proof(&self, _: &[u8], _: &str, _: u8) -> Result<Pseudonym, Error> {
+    pub fn verify_proof(&self, _: &[u8], _: &str, _: u8) -> Result<Pseudonym, Error> {
         Err(Error)
     }
 
-    pub(crate) fn verify_signature(&self, _: &Pseudonym, _: &[u8], _: &[u8]) -> Result<(), Error> {
+    pub fn verify_signature(&self, _: &Pseudonym, _: &[u8], _: &[u8]) -> Result<(), Error> {
         Err(Error)
     }
 }
 
-pub(crate) mod canonical {
+pub mod canonical {
     use super::{Credential, Error};
 
-    pub(crate) struct Epoch {
-        pub(crate) number: i64,
-        pub(crate) signed: Vec<u8>,
-        pub(crate) signature: Vec<u8>,
+    pub struct Epoch {
+        pub number: i64,
+        pub signed: Vec<u8>,
+        pub signature: Vec<u8>,
     }
 
-    pub(crate) fn check_issuer_key(_: &[u8]) -> Result<(), Error> {
+    pub fn check_issuer_key(_: &[u8]) -> Result<(), Error> {
         Ok(())
     }
 
-    pub(crate) fn check_issuer_key_fields(_: &[u8]) -> Result<(), Error> {
+    pub fn check_issuer_key_fields(_: &[u8]) -> Result<(), Error> {
         Ok(())
     }
 
-    pub(crate) fn check_credential(_: &Credential<'_>) -> Result<(), Error> {
+    pub fn check_credential(_: &Credential<'_>) -> Result<(), Error> {
         Ok(())
     }
 
-    pub(crate) fn check_pseudonym(_: &[u8], _: &[u8]) -> Result<(), Error> {
+    pub fn check_pseudonym(_: &[u8], _: &[u8]) -> Result<(), Error> {
         Err(Error)
     }
 
-    pub(crate) fn check_signature(_: &[u8]) -> Result<(), Error> {
+    pub fn check_signature(_: &[u8]) -> Result<(), Error> {
         Err(Error)
     }
 
-    pub(crate) fn check_proof(_: &[u8]) -> Result<Epoch, Error> {
+    pub fn check_proof(_: &[u8]) -> Result<Epoch, Error> {
         Err(Error)
     }
 }

@@ -8,7 +8,7 @@
 mod intake;
 #[cfg(not(feature = "idemix"))]
 #[path = "disabled.rs"]
-pub(crate) mod scheme;
+pub mod scheme;
 
 use std::fmt;
 use std::sync::{Arc, OnceLock};
