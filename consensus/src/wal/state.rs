@@ -367,9 +367,4 @@ impl LogWrite {
             ..Self::default()
         }
     }
-
-    /// Returns the change of the saved envelopes, if any.
-    pub fn effective_save(&self) -> Option<&Save> {
-        self.save.as_deref()
-    }
 }

@@ -253,7 +253,7 @@ impl Frame {
             compact_below: write.compact_below,
             exists: true,
             generation: None,
-            save: write.effective_save().map(save_bytes),
+            save: write.save.as_deref().map(save_bytes),
         }
     }
 

@@ -5,7 +5,6 @@ use std::assert_matches;
 use super::configs::*;
 use super::world::*;
 use crate::saving::Exit;
-use crate::wal::SavedEnvelopes;
 
 /// Returns a three-member cluster, its leader and a follower.
 pub(super) fn three() -> (World, u64, u64) {
@@ -575,10 +574,14 @@ fn saved_envelopes_survive_a_lost_log() {
 }
 
 #[test]
-fn removed_channel_keeps_no_saved_envelopes() {
-    let (mut world, _, follower) = left("a");
-    world.remove(follower);
-    assert_eq!(world.nodes[&follower].log.saved, SavedEnvelopes::default());
+fn saved_envelope_is_ordered_after_the_channel_is_joined_again() {
+    let (mut world, leader, follower) = left("a");
+    world.cut.clear();
+    world.submit(leader, "b");
+    world.tick(1);
+    world.rejoin(follower);
+    world.tick(5 * ELECTION);
+    assert_eq!(world.names(leader), [["b"], ["a"]]);
 }
 
 #[test]
