@@ -13,6 +13,8 @@
 //! | `executor` | submits every update, with the conditions before and after it |
 //! | `checks` | the checks of an update, and of the nodes that it affects |
 //! | `review` | what an administrator sees of an update, and its confirmation |
+//! | `task` | the steps that all tasks share |
+//! | `revocation` | applies revocation lists to one config |
 //! | `signers` | `--sign-as` |
 //! | `file` | configs and updates in files |
 
@@ -22,7 +24,9 @@ mod executor;
 mod file;
 mod plan;
 mod review;
+mod revocation;
 mod signers;
+mod task;
 
 pub(super) use checks::preflight::Preflight;
 pub(super) use checks::restarts::Restarts;

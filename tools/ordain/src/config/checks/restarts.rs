@@ -4,10 +4,10 @@ use client::config_update::UpdateEnvelope;
 use configtx::Bundle;
 use protos::ConfigSeq;
 
-use crate::config::executor::route::Route;
 use crate::lookup::history::{configs_on_node, recent_configs};
 use crate::lookup::session::Session;
 use crate::peers::gateway::{self, Orderers};
+use crate::send::listeners::Listeners;
 use crate::warnings::warn_once;
 use crate::{Failure, consenters};
 
@@ -33,7 +33,7 @@ pub(crate) enum History<'a> {
     /// For a config from a file.
     Unknown,
     Session(&'a Session),
-    Route(Route<'a>),
+    Listeners(&'a Listeners),
 }
 
 impl Restarts {
@@ -62,10 +62,8 @@ impl Restarts {
         let is_oldest = |config: &Bundle| confirmed.is_some_and(|confirmed| config.sequence() <= confirmed);
         let earlier = match history {
             History::Unknown => Ok(Vec::new()),
-            History::Session(session) | History::Route(Route::Session(session, _)) => {
-                Box::pin(recent_configs(session, is_oldest)).await
-            }
-            History::Route(Route::Listeners(nodes)) => {
+            History::Session(session) => Box::pin(recent_configs(session, is_oldest)).await,
+            History::Listeners(nodes) => {
                 Box::pin(configs_on_node(&nodes.first, &nodes.channel, is_oldest)).await
             }
         };

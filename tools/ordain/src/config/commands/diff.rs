@@ -8,7 +8,6 @@ use configtx::keys::BLOCK_VALIDATION_PATH;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use super::task;
 use crate::Failure;
 use crate::config::checks::preflight::{Access, Preflight};
 use crate::config::checks::verdict::Usage;
@@ -17,6 +16,7 @@ use crate::config::plan::{Document, Plan};
 use crate::config::review::Source;
 use crate::config::review::report::Report;
 use crate::config::review::show::ShowArgs;
+use crate::config::task;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::{Login, Session};
 

@@ -10,11 +10,11 @@ use configtx::{Bundle, keys};
 use protos::ChannelId;
 use protos::wire::common::Consenter;
 
-use super::task::ChangeArgs;
 use crate::config::plan::nodes::{application_name, is_read_only, orderer_org};
 use crate::config::plan::planner::{self, Context};
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
+use crate::config::task::ChangeArgs;
 use crate::config_block::{config_in_block, msp_value, read_block};
 use crate::connect::{ConnectionArgs, includes};
 use crate::consenters::only_in;

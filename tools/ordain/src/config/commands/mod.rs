@@ -3,37 +3,31 @@
 //! | file | contents |
 //! |---|---|
 //! | `fetch`, `refresh`, `diff`, `explain`, `sign`, `submit` | the single steps |
-//! | `task` | the steps that all tasks share |
 //! | `edits` | the arguments of each single edit, and the edit |
 //! | `members`, `update_member` | `add-member` and `remove-member`; `update-member` |
 //! | `replace_ca` | replaces the CAs of an organisation |
 //! | `migrate` | the plans that change the consensus type |
-//! | `maintenance` | advice for plans that fail in maintenance mode |
 //! | `creation` | requests that create a channel through the system channel |
 //! | `new_node` | adds a new node as a consenter |
 //! | `rotate` | rotation of node keys in all their channels |
 //! | `renewal` | the updates that follow a renewal from an own CA |
 //! | `revoke` | revokes a user in all channels |
-//! | `revocation` | applies revocation lists to one config |
 
 pub(crate) mod creation;
 mod diff;
 mod edits;
 mod explain;
 mod fetch;
-pub(super) mod maintenance;
 mod members;
 mod migrate;
 pub(super) mod new_node;
 mod refresh;
 pub(super) mod renewal;
 mod replace_ca;
-pub(super) mod revocation;
 mod revoke;
 mod rotate;
 mod sign;
 mod submit;
-pub(super) mod task;
 mod update_member;
 
 use clap::Subcommand;

@@ -10,11 +10,11 @@ use client::crypto::{ManifestOrg, OrgPaths};
 use sdk::connection::Address;
 use sdk::participation::AdminClient;
 
-use super::task::ChangeArgs;
 use crate::Failure;
 use crate::config::executor::nodes::catch_up;
 use crate::config::file;
 use crate::config::signers::SignAs;
+use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::Session;
 use crate::membership::Watch;

@@ -6,9 +6,9 @@ use client::config_edit::msp::set_msp;
 use client::msp_folder::MspFolder;
 
 use super::rotate;
-use super::task::ChangeArgs;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
+use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::member_channels::MemberChannels;
 use crate::lookup::session::Login;

@@ -5,13 +5,13 @@ use std::path::PathBuf;
 use client::config_update::UpdateEnvelope;
 
 use super::creation;
-use super::task::ChangeArgs;
 use crate::config::checks::preflight::{Access, Preflight};
 use crate::config::checks::restarts::Restarts;
 use crate::config::plan::{Document, Plan, Signers};
 use crate::config::review::Source;
 use crate::config::review::show::ShowArgs;
 use crate::config::review::terminal;
+use crate::config::task::ChangeArgs;
 use crate::config::{file, review};
 use crate::config_block::is_in_maintenance;
 use crate::connect::ConnectionArgs;

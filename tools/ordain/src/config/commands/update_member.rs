@@ -12,7 +12,6 @@ use protos::wire::common::Consenter;
 use sdk::connection::Address;
 use serde_json::json;
 
-use super::task::ChangeArgs;
 use crate::config::checks::preflight::Access;
 use crate::config::checks::votes::may_vote;
 use crate::config::plan::connections::{self, Effect};
@@ -21,6 +20,7 @@ use crate::config::plan::planner::{self, Context, Source};
 use crate::config::plan::retirement::Retirement;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::{listed_nodes, updates};
+use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, includes, is_own_node, own_nodes};
 use crate::consenters::{is_same_node, only_in};
 use crate::lookup::history::recent_configs;

@@ -17,7 +17,7 @@ use self::conditions::{Condition, conditions};
 use self::nodes::{Arrival, Completion};
 use self::route::{Receipt, Route};
 use super::checks::preflight::{Access, Preflight, new_config};
-use super::checks::restarts::{History, Restarts};
+use super::checks::restarts::Restarts;
 use super::checks::verdict::Usage;
 use super::checks::{bft_nodes, votes};
 use crate::Failure;
@@ -150,7 +150,7 @@ impl<'a> Executor<'a> {
             Condition::Gateways => {
                 let checked = self
                     .restarts
-                    .require(History::Route(self.route), before, Orderers::new(after));
+                    .require(self.route.history(), before, Orderers::new(after));
                 return Ok(checked.await.err().map(Outcome::AwaitsRestarts));
             }
         }

@@ -10,6 +10,7 @@ use sdk::ConnectionFile;
 
 use crate::Failure;
 use crate::config::checks::preflight::Access;
+use crate::config::checks::restarts::History;
 use crate::connect::wait_for;
 use crate::lookup::channels::config_on_node;
 use crate::lookup::session::Session;
@@ -40,6 +41,13 @@ impl<'a> Route<'a> {
         match self {
             Self::Session(session, _) => Access::Session(session),
             Self::Listeners(listeners) => listeners.file.as_ref().map_or(Access::None, Access::File),
+        }
+    }
+
+    pub(super) fn history(self) -> History<'a> {
+        match self {
+            Self::Session(session, _) => History::Session(session),
+            Self::Listeners(listeners) => History::Listeners(listeners),
         }
     }
 

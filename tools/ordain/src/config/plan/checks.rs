@@ -17,7 +17,7 @@ use crate::config::checks::restarts::{DEMAND, History, Restarts};
 use crate::config::checks::verdict::Usage;
 use crate::config::checks::votes::Evidence;
 use crate::config::checks::{bft_nodes, votes};
-use crate::config::commands::maintenance::how_to_leave;
+use crate::config::plan::maintenance::how_to_leave;
 use crate::config::review;
 use crate::config::review::report::Report;
 use crate::config::review::show::ShowArgs;

@@ -12,6 +12,7 @@
 //! | `arrivals` | the nodes that a plan adds or moves, in all its steps |
 //! | `connections` | updating the operator's files after its nodes have changed |
 //! | `describe` | a step in one line |
+//! | `maintenance` | advice for plans that fail in maintenance mode |
 //! | `nodes` | the identity and the organisation of a node |
 //! | `planner` | the steps that make a channel agree with a member file |
 //! | `retirement` | the revocation of a removed node |
@@ -25,6 +26,7 @@ mod describe;
 mod folder;
 mod format;
 pub(super) mod listed_nodes;
+pub(super) mod maintenance;
 pub(crate) mod new_channel;
 pub(super) mod nodes;
 pub(super) mod planner;
@@ -39,10 +41,10 @@ use identity::SigningIdentity;
 use serde_json::Value;
 
 use super::checks::preflight::Preflight;
-use super::commands::task::ChangeArgs;
 use super::review::show::ShowArgs;
 use super::review::{self, Source};
 use super::signers::{self, SignAs};
+use super::task::ChangeArgs;
 use crate::lookup::session::Login;
 use crate::{Failure, output};
 pub(crate) use format::Document;

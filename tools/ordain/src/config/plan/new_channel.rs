@@ -23,7 +23,7 @@ use serde_json::{Value, json};
 use super::planner::{self, Context};
 use super::sequence::{Draft, root};
 use super::{Plan, Signers};
-use crate::config::commands::creation::msps::lacks_revocations;
+use crate::config::checks::msps::lacks_revocations;
 use crate::config::review::{self, Current, Source};
 use crate::config::review::{report, terminal};
 use crate::config::{Preflight, SignAs};

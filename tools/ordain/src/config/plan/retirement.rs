@@ -17,7 +17,7 @@ use sdk::ConnectionFile;
 
 use super::nodes::{as_entry, is_read_only, may_own, orderer_org};
 use super::sequence::Draft;
-use crate::config::commands::revocation::Revocation;
+use crate::config::revocation::Revocation;
 use crate::connect::includes;
 use crate::consenters::{is_at_same_address, is_same_node};
 use crate::lookup::channels::{in_time, listeners, msp_settings};

@@ -16,7 +16,8 @@ use protos::ChannelId;
 use protos::wire::common::{Config, ConfigGroup, ConfigUpdate};
 
 use crate::config::checks::preflight;
-use crate::config::commands::{maintenance, task};
+use crate::config::plan::maintenance;
+use crate::config::task;
 use crate::lookup::history::find_config;
 use crate::lookup::session::Session;
 use crate::membership::Transition;

@@ -1,7 +1,6 @@
 //! Requests that create a channel through the system channel. Application organisations cannot read that channel, so
 //! only the nodes can evaluate a request's signatures.
 
-pub(crate) mod msps;
 mod plan;
 mod submit;
 

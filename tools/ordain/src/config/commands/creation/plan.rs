@@ -14,7 +14,8 @@ use protos::wire::common::{Config, ConfigGroup};
 use sdk::ConnectionFile;
 use serde_json::json;
 
-use super::{msps, sign};
+use super::sign;
+use crate::config::checks::msps;
 use crate::config::{SignAs, file};
 use crate::lookup::channels::SystemChannel;
 use crate::lookup::session::{Login, readable_config};

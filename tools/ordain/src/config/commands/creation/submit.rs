@@ -15,8 +15,8 @@ use sdk::deliver::{DeliverError, DeliverStream, Position, Resume, Seek};
 use sdk::envelope::EnvelopeSigner;
 use tokio::time::{Instant, sleep};
 
-use super::msps;
 use crate::Failure;
+use crate::config::checks::msps;
 use crate::config_block::config_in_block;
 use crate::connect::first_response;
 use crate::lookup::session::readable_config;

@@ -20,8 +20,8 @@ use protos::duration::GoDuration;
 use protos::wire::common::{Config, Policy};
 use sdk::connection_file::OrdererAddresses;
 
-use super::task::ChangeArgs;
 use crate::arguments::duration;
+use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::{Login, Session};
 use crate::{Failure, output};

@@ -19,11 +19,11 @@ use configtx::orderer_config::{ConsensusState, ConsensusType};
 use protos::wire::common::Config;
 use serde_json::json;
 
-use super::maintenance::how_to_leave;
-use super::task::ChangeArgs;
+use crate::config::plan::maintenance::how_to_leave;
 use crate::config::plan::sequence::Draft;
 use crate::config::plan::updates;
 use crate::config::review::report::Report;
+use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::{self, Login, Session};
 use crate::{Failure, output};

@@ -26,9 +26,9 @@ use configtx::Bundle;
 use protos::ChannelId;
 use serde_json::Value;
 
-use super::task::ChangeArgs;
 use crate::config::checks::restarts::{History, Restarts};
 use crate::config::plan::{Document, Plan, updates};
+use crate::config::task::ChangeArgs;
 use crate::connect::{ConnectionArgs, wait_for};
 use crate::lookup::channels::{self, listeners};
 use crate::lookup::member_channels::MemberChannels;

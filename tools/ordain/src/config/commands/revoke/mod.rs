@@ -14,8 +14,8 @@ use identity::Certificate;
 use protos::ChannelId;
 use protos::wire::common::Config;
 
-use super::revocation::{Revocation, open_policies};
-use super::task::ChangeArgs;
+use crate::config::revocation::{Revocation, open_policies};
+use crate::config::task::ChangeArgs;
 use crate::connect::ConnectionArgs;
 use crate::lookup::session::Login;
 use crate::lookup::{administrators, channels};

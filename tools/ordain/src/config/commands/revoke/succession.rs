@@ -6,7 +6,7 @@ use client::crypto::revocation::RevocationList;
 use sdk::connection_file::IdentityFiles;
 
 use crate::config::SignAs;
-use crate::config::commands::task::ChangeArgs;
+use crate::config::task::ChangeArgs;
 use crate::lookup::session::Login;
 use crate::organisation::Directory;
 use crate::organisation::administrators::replace_user;

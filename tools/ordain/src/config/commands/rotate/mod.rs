@@ -16,10 +16,10 @@ use std::time::Duration;
 
 use serde_json::json;
 
-use super::task;
 use crate::arguments::duration;
 use crate::config::checks::restarts::Restarts;
 use crate::config::signers::SignAs;
+use crate::config::task;
 use crate::connect::NodeArgs;
 use crate::lookup::session::Login;
 use crate::organisation::issued::NewKeys;

@@ -9,7 +9,7 @@ use crate::lookup::channels::msp_settings;
 use crate::warnings::warn_once;
 
 /// Fails if `new` would accept a certificate that `source` has revoked.
-pub(super) fn require_revocations(source: &Bundle, new: &Bundle) -> Result<(), Failure> {
+pub(crate) fn require_revocations(source: &Bundle, new: &Bundle) -> Result<(), Failure> {
     let Some(msp_id) = new.msps().msp_ids().find(|id| lacks_revocations(source, new, id)) else {
         return Ok(());
     };
@@ -23,7 +23,7 @@ pub(super) fn require_revocations(source: &Bundle, new: &Bundle) -> Result<(), F
     .hint("revoke them on the system channel too with ordain config revoke, or name the organisations with --org to continue without the revocations"))
 }
 
-pub(super) fn warn_about_differences(source: &Bundle, new: &Bundle) {
+pub(crate) fn warn_about_differences(source: &Bundle, new: &Bundle) {
     let from = source.channel_id();
     let channel = new.channel_id();
     let warnings = new.msps().msp_ids().filter_map(|msp_id| {
