@@ -6,6 +6,7 @@ use std::time::{Duration, SystemTime};
 use bytes::Bytes;
 use client::config_edit::settings::set_maintenance;
 use client::genesis::ConsensusKind;
+use protos::envelope::Opened;
 use protos::wire::common::HeaderType;
 use sdk::broadcast::Acknowledge;
 use sdk::envelope::Nonce;
@@ -70,7 +71,8 @@ impl Leaving {
         let signer = self.cluster.signer();
         let mut nonces: Vec<Nonce> = (0..STRANDED).map(|_| rand::random()).collect();
         if self.cluster.spec().consensus != ConsensusKind::Bft {
-            nonces[3] = nonces[2]; // an idempotent submission would take one for the other
+            // An idempotent submission would take one for the other. With three, one of two consenters gets a second.
+            (nonces[3], nonces[4]) = (nonces[2], nonces[2]);
         }
         let sign = |(data, nonce)| {
             signer
@@ -147,12 +149,13 @@ impl Leaving {
         self.cluster.remove(self.others[0], self.node).await;
         self.cluster.until_follower(self.node).await;
         load.stop().await;
-        self.assert_ordered_once(&[]).await;
     }
 }
 
 async fn remove_under_load(spec: &ClusterSpec, who: Who) {
-    Leaving::start(spec, who).await.remove_under_load().await;
+    let leaving = Leaving::start(spec, who).await;
+    leaving.remove_under_load().await;
+    leaving.assert_ordered_once(&[]).await;
 }
 
 pub(crate) async fn raft_follower_removed_under_load_loses_nothing() {
@@ -228,6 +231,40 @@ pub(crate) async fn removed_node_hands_over_a_config_update() {
     assert_ne!(leaving.cluster.config_block(through).await, removal);
 }
 
+/// Maintenance mode refuses the config updates that an application organisation sends.
+pub(crate) async fn removed_node_keeps_a_config_update_through_maintenance() {
+    let mut leaving = Leaving::start(&raft(), Who::Leader).await;
+    let (node, through) = (leaving.node, leaving.others[0]);
+    let cluster = &mut leaving.cluster;
+    let data = Opened::open(cluster.batch_update(node).await)
+        .expect("an envelope")
+        .data;
+    let update = cluster
+        .signer()
+        .sign(HeaderType::ConfigUpdate, data, rand::random(), SystemTime::now());
+    for other in &leaving.others {
+        cluster.members[*other].node.kill();
+    }
+    let accepted = cluster.submit_at(node, Acknowledge::Accepted, update.bytes);
+    assert_eq!(accepted.await, Ok(()));
+    cluster.members[node].node.kill();
+    cluster.launch(&leaving.others);
+    cluster.remove(through, node).await;
+    cluster
+        .change(through, |config| set_maintenance(config, true))
+        .await;
+    cluster.launch(&[node]);
+    for other in &leaving.others {
+        cluster.members[*other]
+            .node
+            .wait_for("permission denied", TIMEOUT);
+    }
+    cluster
+        .change(through, |config| set_maintenance(config, false))
+        .await;
+    leaving.assert_ordered_once(&[]).await;
+}
+
 /// The batch timeout delays the hand-over beyond the end of the test.
 pub(crate) async fn follower_searches_its_blocks_before_it_prunes_them() {
     let mut spec = raft().with_small_segments();
@@ -272,6 +309,41 @@ pub(crate) async fn raft_node_orders_its_saves_after_a_rejoin() {
 
 pub(crate) async fn bft_member_orders_its_saves_after_a_rejoin() {
     remove_channel_and_rejoin(&ClusterSpec::bft(4), Who::Follower).await;
+}
+
+/// The genesis block lists none of the nodes that continue the chain.
+pub(crate) async fn founder_keeps_its_saves_until_it_finds_the_chain() {
+    let mut spec = raft().with_spares(2);
+    spec.members = 1;
+    let mut cluster = Cluster::new(&spec);
+    let metrics = Scraper::on(&mut cluster.members[0].node);
+    let (node, others, oracle) = (0, vec![1, 2], oracle());
+    cluster.launch(&[0, 1, 2]);
+    cluster.join(&[node]).await;
+    for other in &others {
+        cluster.add(node, *other).await;
+        cluster.join_with(*other, &cluster.config_block(node).await).await;
+        cluster.until_consenter(*other).await;
+        cluster.orders(&[*other], &oracle).await;
+    }
+    cluster.orders(&[node], &oracle).await;
+    let mut leaving = Leaving {
+        cluster,
+        oracle,
+        node,
+        others,
+        metrics,
+    };
+    let envelopes = leaving.strand(HeaderType::EndorserTransaction).await;
+    leaving.remove_channel(node).await;
+    leaving.continue_without_node(&envelopes).await;
+    leaving.cluster.join(&[node]).await;
+    let waits = "envelopes were saved before the channel was removed";
+    leaving.cluster.members[node].node.wait_for(waits, TIMEOUT);
+    leaving.remove_channel(node).await;
+    let newest = leaving.cluster.config_block(1).await;
+    leaving.cluster.join_with(node, &newest).await;
+    leaving.assert_ordered_once(&[]).await;
 }
 
 pub(crate) async fn recreated_channel_gets_no_saves_of_its_predecessor() {
@@ -339,6 +411,9 @@ async fn hand_over_to_fabric(spec: ClusterSpec) {
         metrics,
     };
     leaving.remove_under_load().await;
+    leaving.until_saved(0).await;
+    // Fabric acknowledges an envelope before its block, so no further one is submitted.
+    leaving.cluster.agree(&leaving.others, &leaving.oracle).await;
 }
 
 pub(crate) async fn raft_node_hands_over_to_fabric() {

@@ -10,6 +10,7 @@ use consensus::{Requirements, SubmissionKind};
 use futures::future::join_all;
 use logging::Excerpt;
 use prost::Message as _;
+use protos::Height;
 use protos::idempotent::{Disposition, IdempotentRequest, IdempotentResponse, METADATA};
 use protos::wire::common::Status;
 use sdk::connection::Connection;
@@ -55,6 +56,8 @@ enum Verdict {
     Pending,
     /// The envelope is invalid, for this reason.
     Invalid(String),
+    /// A searched block has another envelope with this nonce, so only a plain copy can be ordered.
+    NonceUsed,
     /// The orderer or its leader has no idempotent submission.
     Unsupported,
     /// The copy was not accepted, but a later one may be.
@@ -129,12 +132,21 @@ impl Call<'_> {
         let envelopes = self.copies.envelopes.iter().map(|(_, envelope)| envelope.clone());
         if self.copies.kind == SubmissionKind::Normal {
             let wrap = |envelope| IdempotentRequest::wrap(envelope, self.copies.absent_below);
-            let verdicts = self
+            let mut verdicts = self
                 .stream(&connection, envelopes.clone().map(wrap).collect(), true)
                 .await;
+            if !self.may_fall_back || self.stop.is_cancelled() {
+                return verdicts;
+            }
+            // The orderer may have accepted the later copies.
+            if let Some(first @ Verdict::NonceUsed) = verdicts.first_mut() {
+                let mut plain = self.stream(&connection, envelopes.take(1).collect(), false).await;
+                *first = plain.pop().unwrap_or(Verdict::Deferred);
+                return verdicts;
+            }
             let is_unsupported =
                 !verdicts.is_empty() && verdicts.iter().all(|one| *one == Verdict::Unsupported);
-            if !is_unsupported || !self.may_fall_back || self.stop.is_cancelled() {
+            if !is_unsupported {
                 return verdicts;
             }
         }
@@ -159,7 +171,10 @@ impl Call<'_> {
             while verdicts.len() < count
                 && let Some(response) = responses.message().await?
             {
-                verdicts.push(verdict(response, is_idempotent));
+                verdicts.push(verdict(
+                    response,
+                    is_idempotent.then_some(self.copies.absent_below),
+                ));
             }
             Ok::<_, tonic::Status>(())
         };
@@ -177,7 +192,9 @@ impl Call<'_> {
     }
 }
 
-fn verdict(response: Bytes, is_idempotent: bool) -> Verdict {
+/// `stated` is the height of an idempotent submission.
+fn verdict(response: Bytes, stated: Option<Height>) -> Verdict {
+    let is_idempotent = stated.is_some();
     let Ok(response) = IdempotentResponse::decode(response) else {
         return Verdict::Pending;
     };
@@ -187,6 +204,7 @@ fn verdict(response: Bytes, is_idempotent: bool) -> Verdict {
             invalid()
         }
         _ if !is_idempotent => Verdict::Pending,
+        (Disposition::Ordered, _) if Some(Height(response.block)) < stated => Verdict::NonceUsed,
         (Disposition::Ordered, _) => Verdict::Ordered,
         (Disposition::Invalid, _) => invalid(),
         (Disposition::Unrecognized | Disposition::Unsupported, _) => Verdict::Unsupported,
