@@ -19,7 +19,6 @@ fill() {
     for _ in $(seq 12); do
         until printf '%05000d\n' 0 | ordain broadcast --acknowledge committed > order.log 2>&1; do sleep 0.2; done
     done
-    settle
 }
 "#;
 

@@ -11,6 +11,7 @@ use client::genesis::FirstJoins;
 use input::file::{BYTES_MAX, read_stream};
 use protos::SealedBlock;
 use sdk::atomic_file::{AtomicFile, copy_owner};
+use sdk::connection::Address;
 use serde_json::json;
 
 use crate::{Failure, output};
@@ -143,10 +144,10 @@ pub(super) fn refuse_replacement(path: &Path) -> Result<(), Failure> {
     let Some(block) = block_in(path) else {
         return Ok(());
     };
-    let has_joins = FirstJoins::beside(path, &block).is_some_and(|record| !record.nodes().is_empty());
+    let is_joined = FirstJoins::beside(path, &block).is_some_and(|record| has_joins(&record.nodes()));
     // The saved config names its genesis block (docs/spec/clients.md).
     let saved = read(&path.with_added_extension(SAVED_CONFIG)).unwrap_or_default();
-    if !has_joins && !String::from_utf8_lossy(&saved).contains(&hex::encode(block.hash())) {
+    if !is_joined && !String::from_utf8_lossy(&saved).contains(&hex::encode(block.hash())) {
         return Ok(());
     }
     Err(Failure::new(format!(
@@ -157,6 +158,19 @@ pub(super) fn refuse_replacement(path: &Path) -> Result<(), Failure> {
         "keep using that block, and see docs/operating/recover.md#a-lost-disk if a node has lost the channel. To \
          abandon the channel, delete the file",
     ))
+}
+
+/// Whether a consenter has started from the genesis block, or a node has joined (`+`) and was not removed (`-`) later.
+fn has_joins(entries: &[String]) -> bool {
+    let address = |entry: &str, sign| entry.strip_prefix(sign)?.parse::<Address>().ok();
+    let is_standing = |(index, entry): (usize, &String)| match address(entry, '+') {
+        Some(node) => {
+            let mut removed = entries[index..].iter().filter_map(|later| address(later, '-'));
+            !removed.any(|one| one.is_same(&node))
+        }
+        None => !entry.starts_with('-'),
+    };
+    entries.iter().enumerate().any(is_standing)
 }
 
 fn block_in(path: &Path) -> Option<SealedBlock> {

@@ -3,7 +3,6 @@
 use std::ops::Range;
 use std::time::Duration;
 
-use client::genesis::FirstJoins;
 use client::retention::PruneClient;
 use futures::FutureExt as _;
 use node_api::participation::{ChannelInfo, Relation, Status};
@@ -17,7 +16,6 @@ use super::as_osnadmin;
 use crate::connect::{await_response, wait_for};
 use crate::copies::{Cause, CopyArgs, Loss};
 use crate::joining::record::{self, Change};
-use crate::lookup::genesis_path;
 use crate::{Failure, output, prompt};
 
 /// How long a node may take to order the envelopes that it has accepted.
@@ -68,15 +66,17 @@ impl Args {
         let info = match await_response(&node, node.info(&channel).map(Ok)).await? {
             // The node has lost the channel, or osnadmin has removed it.
             Err(AdminError::Refused { status: 404, .. }) if file.as_ref().is_some_and(is_expected) => {
-                return report_removal(file.as_ref(), &channel, &node);
+                record_removal(file.as_ref(), &channel, &node);
+                return report_removal(&channel, &node);
             }
             response => response?,
         };
-        for info in removed_with(&node, &info).await? {
+        let removed = removed_with(&node, &info).await?;
+        for info in &removed {
             let loss = Loss {
                 channel: &ChannelId::parse(&info.name)?,
-                blocks: unarchived_blocks(&info),
-                cause: Cause::Removal(&node, &info),
+                blocks: unarchived_blocks(info),
+                cause: Cause::Removal(&node, info),
                 file: file.as_ref(),
             };
             Box::pin(self.copies.require(loss)).await?;
@@ -97,9 +97,12 @@ impl Args {
             await_response(&node, node.remove(&channel)).await?;
         }
         if let Some(file) = file.as_ref().filter(|_| info.is_ordering() && info.height == 1) {
-            FirstJoins::forget(&genesis_path(&file.for_channel(channel.as_str())));
+            record::forget_run(file, channel.as_str());
         }
-        report_removal(file.as_ref(), &channel, &node)
+        for info in &removed {
+            record_removal(file.as_ref(), &ChannelId::parse(&info.name)?, &node);
+        }
+        report_removal(&channel, &node)
     }
 }
 
@@ -131,14 +134,13 @@ async fn require_no_envelopes(node: &AdminClient, channel: &ChannelId) -> Result
         })
 }
 
-fn report_removal(
-    file: Option<&ConnectionFile>,
-    channel: &ChannelId,
-    node: &AdminClient,
-) -> Result<(), Failure> {
+fn record_removal(file: Option<&ConnectionFile>, channel: &ChannelId, node: &AdminClient) {
     if let Some(file) = file.filter(|file| record::is_expected(file, channel.as_str(), node.url())) {
         Change::Removed.record(file, channel, node);
     }
+}
+
+fn report_removal(channel: &ChannelId, node: &AdminClient) -> Result<(), Failure> {
     output::result(
         format_args!("removed {channel} from this node ({})", node.url()),
         &json!({"removed": channel.as_str()}),

@@ -80,7 +80,9 @@ impl CopyArgs {
         if self.last_copy || leaving(transition).is_empty() || loss.remains_on_nodes().await? {
             return Ok(());
         }
-        loss.blocks.start = search::first_served(file, transition.before, &leaving(transition)).await;
+        // A node that does not respond may have all blocks.
+        let starts = search::first_served(file, transition.before, &leaving(transition)).await;
+        loss.blocks.start = starts.into_iter().min().flatten().unwrap_or(1).max(1);
         self.require(loss).await
     }
 }

@@ -28,6 +28,8 @@ use crate::quorum::reports::own_address;
 
 /// A node that does not respond within this time counts as having no copy.
 const TIMEOUT: Duration = Duration::from_secs(5);
+/// The same for a bisection, which takes up to about a hundred requests.
+const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of consecutive headers that a node must serve. One header proves nothing, because nodes keep single
 /// pruned blocks for verification.
 const HEADERS_MAX: u64 = 1000;
@@ -114,14 +116,21 @@ impl Copies {
     /// Whether a consenter that stays serves the blocks from `first` on, or none is known to have pruned them. A
     /// follower does not count, because it may be a node that has been retired.
     pub(super) async fn remain_after(file: &ConnectionFile, transition: Transition<'_>, first: u64) -> bool {
-        let (channel, blocks) = (transition.before.channel_id(), first..first.saturating_add(1));
+        let channel = transition.before.channel_id();
         let (mut copies, leaving) = (Self::default(), leaving(transition));
         let staying: Vec<_> = entries(transition.after).iter().map(address).collect();
-        for (node, _, report) in own_reports(file, channel).await {
-            let node = consenter_address(&report).unwrap_or(node);
-            if includes(&staying, &node) {
-                copies.add_report(&node, &report, &blocks);
-            }
+        let reports = own_reports(file, channel).await.into_iter();
+        let reports: Vec<_> = reports
+            .map(|(node, _, report)| (consenter_address(&report).unwrap_or(node), report))
+            .filter(|(node, _)| includes(&staying, node))
+            .collect();
+        // A node that is still catching up counts only once it has all the blocks that the others have pruned.
+        let starts = first_served(file, transition.before, &staying).await;
+        let starts = starts.into_iter().flatten();
+        let starts = starts.chain(reports.iter().map(|(_, report)| serves_from(report)));
+        let blocks = first..starts.fold(first.saturating_add(1), u64::max);
+        for (node, report) in &reports {
+            copies.add_report(node, report, &blocks);
         }
         if copies.holders.is_empty() {
             let consenters = targets(file, transition.before, &staying);
@@ -197,16 +206,20 @@ impl Copies {
     }
 }
 
-/// Returns the first block that one of the consenters at `nodes` may have. A node that does not respond may have all.
-pub(super) async fn first_served(file: &ConnectionFile, config: &Bundle, nodes: &[String]) -> u64 {
+/// Returns the block from which each of the consenters at `nodes` serves all blocks, if it responds.
+pub(super) async fn first_served(
+    file: &ConnectionFile,
+    config: &Bundle,
+    nodes: &[String],
+) -> Vec<Option<u64>> {
     let ask = async |node| {
         let targets = targets(file, config, std::slice::from_ref(node));
         let source = source(file, config.channel_id(), &targets)?;
         let reader = timeout(TIMEOUT, source.reader(0)).await.ok()?.ok()?;
-        transaction_index::first_served(&reader, 1).await.ok()
+        let first = timeout(SEARCH_TIMEOUT, transaction_index::first_served(&reader, 1));
+        first.await.ok()?.ok()
     };
-    let firsts = join_all(nodes.iter().map(ask)).await.into_iter();
-    firsts.min().flatten().unwrap_or(1).max(1)
+    join_all(nodes.iter().map(ask)).await
 }
 
 /// Fetches a block from one of the channel's endpoints, or from a consenter of `config`.

@@ -13,9 +13,6 @@ use crate::lookup::genesis_path;
 use crate::organisation::slots;
 use crate::{Failure, files};
 
-/// The extension that clients add to the genesis block's name for their newest config.
-pub(super) const SAVED_CONFIG: &str = "latest";
-
 /// A change of a node's channels. The record has it as a sign before the admin listener's address.
 #[derive(Clone, Copy)]
 pub(crate) enum Change {
@@ -58,31 +55,21 @@ pub(crate) fn is_expected(file: &ConnectionFile, channel: &str, admin: &str) -> 
     own.is_some() && newest.unwrap_or(false)
 }
 
-/// Fails if `path` has the genesis block of a channel that has run. The guard against a second chain needs that block.
-pub(crate) fn refuse_replacement(path: &Path) -> Result<(), Failure> {
-    // Reading a pipe would block.
-    let Some(block) = path.is_file().then(|| read_block(path).ok()).flatten() else {
-        return Ok(());
-    };
-    let has_joins = FirstJoins::beside(path, &block).is_some_and(|record| !record.nodes().is_empty());
-    // The saved config names its genesis block (docs/spec/clients.md).
-    let saved = files::read(&path.with_added_extension(SAVED_CONFIG)).unwrap_or_default();
-    if !has_joins && !String::from_utf8_lossy(&saved).contains(&hex::encode(block.hash())) {
-        return Ok(());
+/// Forgets that a channel without blocks has run, but not which nodes have it.
+pub(crate) fn forget_run(file: &ConnectionFile, channel: &str) {
+    let admins = own_nodes(file).filter_map(|node| node.admin.as_deref());
+    let joined: Vec<_> = admins.filter(|admin| is_expected(file, channel, admin)).collect();
+    FirstJoins::forget(&genesis_path(&file.for_channel(channel)));
+    if let Some(record) = of_channel(file, channel) {
+        for admin in joined {
+            record.append(&format!("+{admin}"));
+        }
     }
-    Err(Failure::new(format!(
-        "cannot replace {}: its channel has run before, and this genesis block guards it against a second chain",
-        path.display()
-    ))
-    .hint(
-        "keep using that block, and see docs/operating/recover.md#a-lost-disk if a node has lost the channel. To \
-         abandon the channel, delete the file",
-    ))
 }
 
 /// Deletes the config that clients have saved from the abandoned chain of the genesis block at `path`.
 pub(crate) fn start_over(path: &Path) -> Result<(), Failure> {
-    slots::remove(&path.with_added_extension(SAVED_CONFIG))
+    slots::remove(&path.with_added_extension(files::SAVED_CONFIG))
 }
 
 fn of_channel(file: &ConnectionFile, channel: &str) -> Option<FirstJoins> {
