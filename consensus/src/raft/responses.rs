@@ -5,7 +5,7 @@ use configtx::consensus_metadata::{Consenters, RaftMetadata, consenters_of};
 use configtx::{Bundle, Severity};
 use protos::block::Hash;
 use protos::wire::common::Block;
-use protos::{BlockNumber, Height};
+use protos::{BlockNumber, ConsenterId, Height};
 use supervisor::block_in_place;
 
 use super::channel_state::ChannelState;
@@ -51,25 +51,39 @@ impl ChannelQuery {
     /// Creates a query for the other consenters in the current config and in the consensus metadata `former`. Returns
     /// `None` if there is no orderer to query, in which case the channel is new.
     pub fn new(support: &(impl ChannelState + ?Sized), first: Option<Hash>, former: &Bytes) -> Option<Self> {
-        let mut others = active_config(support).map_or(Vec::new(), |config| config.consenters);
-        let mut founders = others.len();
+        let current = active_config(support).map_or(Vec::new(), |config| config.consenters);
+        let current = Member::from_raft_entries(&current);
+        let query = Self::among(current, first, former, |members| support.own_index(members));
+        (first.is_some() || !query.others.is_empty() || has_several_endpoints(support)).then_some(query)
+    }
+
+    /// Like [`new`](Self::new), for the `current` consenters of any consensus type. Only Raft's metadata lists former ones.
+    pub fn among(
+        current: Vec<Member>,
+        first: Option<Hash>,
+        former: &Bytes,
+        own_index: impl Fn(&[Member]) -> Option<usize>,
+    ) -> Self {
+        let (mut founders, mut others) = (current.len(), current);
         let former = RaftMetadata::read(former, Severity::Commit).map_or(Vec::new(), |read| read.consenters);
-        for consenter in former {
-            if !others.contains(&consenter) {
-                others.push(consenter);
+        for consenter in &former {
+            let is_listed = |other: &Member| *other == Member::from_raft_entry(other.id, consenter);
+            if !others.iter().any(is_listed) {
+                others.push(Member::from_raft_entry(
+                    ConsenterId(others.len() as u64 + 1),
+                    consenter,
+                ));
             }
         }
-        let mut others = Member::from_raft_entries(&others);
-        while let Some(own) = support.own_index(&others) {
+        while let Some(own) = own_index(&others) {
             others.remove(own);
             founders -= usize::from(own < founders);
         }
-        let is_needed = first.is_some() || !others.is_empty() || has_several_endpoints(support);
-        is_needed.then_some(Self {
+        Self {
             others,
             founders,
             first,
-        })
+        }
     }
 
     /// Whether [`evaluate`](Self::evaluate) needs the other orderers' hashes of block 1.
@@ -117,7 +131,8 @@ impl ChannelQuery {
         !has_more && self.is_majority_with(endpoints.max(consenters))
     }
 
-    pub(super) fn waits_for(&self, heights: &Heights) -> String {
+    /// Describes the responses that do not determine the status yet.
+    pub fn waits_for(&self, heights: &Heights) -> String {
         let who = if self.first.is_some() && heights.consenters.contains(&None) {
             "all other consenters"
         } else {

@@ -158,7 +158,7 @@ impl HandOver {
         }
         let is_in_maintenance = sight == Sight::Current && stops_clients(config.orderer());
         let validates = sight == Sight::Current && !is_in_maintenance;
-        let reported = std::mem::take(&mut self.reported);
+        let reported = binding(std::mem::take(&mut self.reported), is_in_maintenance);
         block_in_place(|| {
             saved.remove(|one| {
                 let rejected = validates.then(|| rejection(&rules, one)).flatten();
@@ -237,11 +237,17 @@ impl HandOver {
             stop: &self.stop,
         };
         let Outcome { reported, is_pending } = call.run(self.calls).await;
-        self.reported = reported;
+        self.reported = binding(reported, is_in_maintenance);
         if is_pending {
             self.quiet_since = Instant::now();
         }
     }
+}
+
+/// A refusal counts only outside maintenance mode, which refuses the config updates of most senders.
+fn binding(mut reported: BTreeMap<u64, Exit>, is_in_maintenance: bool) -> BTreeMap<u64, Exit> {
+    reported.retain(|_, exit| !is_in_maintenance || *exit == Exit::Ordered);
+    reported
 }
 
 /// Only the consenters can validate a config update.

@@ -3,10 +3,10 @@
 use std::sync::Arc;
 
 use consensus::ConsenterSupport as _;
+use consensus::raft::responses::{ChannelQuery, ChannelStatus};
 use consensus::saving::Exit;
 use consensus::wal::{LogError, RetiredLogOrigin, SavedEnvelopes};
 use protos::Height;
-use protos::block::Hash;
 use supervisor::block_in_place;
 
 use super::Saved;
@@ -122,29 +122,25 @@ async fn compare(origin: &RetiredLogOrigin, ledger: &Arc<ChannelLedger>) -> Orig
     match (origin.first, own.first) {
         _ if origin.genesis != own.genesis => Origin::OtherChain,
         (Some(was), Some(is)) if was != is => Origin::OtherChain,
-        (Some(first), None) => ask_consenters(first, ledger).await,
+        (Some(_), None) => ask_consenters(origin, ledger).await,
         _ => Origin::SameChain,
     }
 }
 
-/// Searches the other consenters for block 1, whose hash was `first`.
-async fn ask_consenters(first: Hash, ledger: &Arc<ChannelLedger>) -> Origin {
-    let mut others = ledger.members();
-    if let Some(own) = ledger.own_place(&others) {
-        others.remove(own);
-    }
-    if others.is_empty() {
-        return Origin::OtherChain;
-    }
+/// Asks the consenters of the genesis block and of the removed channel whether the chain still exists (ADR 019).
+async fn ask_consenters(origin: &RetiredLogOrigin, ledger: &Arc<ChannelLedger>) -> Origin {
+    let query = ChannelQuery::among(ledger.members(), origin.first, &origin.members, |members| {
+        ledger.own_place(members)
+    });
     let source = Arc::clone(ledger).block_source();
-    let (served, heights) = tokio::join!(source.first_blocks(), source.heights(others));
-    let has_no_blocks = |height: &Option<Height>| height.is_some_and(|height| height <= Height(1));
-    if served.contains(&first) {
-        Origin::SameChain
-    } else if !served.is_empty() || heights.consenters.iter().all(has_no_blocks) {
-        Origin::OtherChain
-    } else {
-        tracing::warn!(target: LOGGER, "channel {}: waiting for a consenter that has block 1, because envelopes were saved before the channel was removed", ledger.channel_id());
-        Origin::Unknown
+    let (served, heights) = tokio::join!(source.first_blocks(), source.heights(query.others.clone()));
+    match query.evaluate(&heights, &served) {
+        Some(ChannelStatus::HasBlocks { is_known: true }) => Origin::SameChain,
+        Some(ChannelStatus::HasBlocks { is_known: false } | ChannelStatus::New) => Origin::OtherChain,
+        None => {
+            let (channel, waiting) = (ledger.channel_id(), query.waits_for(&heights));
+            tracing::warn!(target: LOGGER, "channel {channel}: envelopes were saved before the channel was removed. {waiting}");
+            Origin::Unknown
+        }
     }
 }
