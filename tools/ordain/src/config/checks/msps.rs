@@ -77,10 +77,10 @@ mod tests {
     #[test]
     fn only_missing_revocations_refuse_a_copy() {
         let plain = config(include_bytes!(
-            "../../../../../../tests/vectors/ecdsa/blocks/raft-one.block"
+            "../../../../../tests/vectors/ecdsa/blocks/raft-one.block"
         ));
         let revoking = config(include_bytes!(
-            "../../../../../../tests/vectors/ecdsa/blocks/raft-one-crl.block"
+            "../../../../../tests/vectors/ecdsa/blocks/raft-one-crl.block"
         ));
         let error = require_revocations(&revoking, &plain).unwrap_err().to_string();
         assert!(error.contains("certificates of Org1MSP"), "{error}");
