@@ -14,7 +14,7 @@ use crate::wal::{SavedEnvelope, SavedEnvelopes};
 const CALL_BYTES_MAX: usize = 4 << 20;
 
 impl Exit {
-    /// The reason for the envelopes of a log that is a copy, which are never handed over.
+    /// The reason for the envelopes of a log that is a copy.
     pub fn copied_log() -> Self {
         Self::Untraceable("the log is a copy, and its original may order them".to_owned())
     }

@@ -213,9 +213,7 @@ impl RaftCore {
         core.offer_state();
         core.clear_retirement(was_retired, ctx);
         if is_copied {
-            let reason = "they were saved in a log that is a copy, and its original may order them";
-            let exit = Exit::Untraceable(reason.to_owned());
-            core.pending.exits.leave(restored.len(), &exit);
+            core.pending.exits.leave(restored.len(), &Exit::copied_log());
         } else {
             core.restore(restored, searched, ctx);
         }
