@@ -51,7 +51,8 @@ impl PendingQueue {
     }
 
     /// Whether an identical envelope of an earlier run is pending. A leader keeps the order only within a run, and if it
-    /// ordered the later envelope first, this node would wait for the wrong one of the two.
+    /// ordered the later envelope first, this node would wait for the wrong one of the two. A postponed
+    /// envelope does not count, because the update that ends maintenance mode may be behind it.
     pub(in crate::raft::core) fn repeats_earlier_run(&mut self, position: Arrival) -> bool {
         if !self.has_restored() {
             return false;
@@ -59,6 +60,7 @@ impl PendingQueue {
         self.update_index();
         let Some((later, hash)) = self
             .get(position)
+            .filter(|later| !later.is_postponed)
             .and_then(|later| Some((later, later.key.hash?)))
         else {
             return false;

@@ -146,6 +146,21 @@ fn full_queue_admits_the_update_that_ends_maintenance() {
 }
 
 #[test]
+fn resent_envelope_does_not_hold_back_the_update_that_ends_maintenance() {
+    let (mut world, leader, follower) = left("a");
+    world.maintenance = 1..2;
+    world.start(follower).unwrap();
+    world.submit(follower, "a");
+    update(&mut world, leader, "on");
+    world.cut.clear();
+    world.tick(ELECTION);
+    update(&mut world, follower, "off");
+    world.tick(1);
+    assert_eq!(ordered(&world, leader), ["a", "a"]);
+    assert_nothing_is_left(&mut world);
+}
+
+#[test]
 fn config_that_a_member_only_replays_drops_nothing() {
     let (mut world, leader, follower) = left("invalid under config 1");
     world.cut.clear();
