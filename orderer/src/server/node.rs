@@ -96,12 +96,9 @@ impl Node {
         let puller = Puller::load(&config.general, &own, Arc::clone(&identity)).map_err(cluster_error)?;
         let serving = watch::Sender::new(false);
         foreign::refuse(config)?;
-        let NodeConsenters {
-            table,
-            log_needs_restart,
-            log_open_error,
-        } = NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogShortage)?;
-        let consenters = Arc::new(table);
+        let opened =
+            NodeConsenters::open(config, &metrics, serving.subscribe()).map_err(RunError::LogShortage)?;
+        let consenters = Arc::new(opened.table);
         let puller = Arc::new(puller.with_consenters(Arc::clone(&consenters)));
         let network = PeerNetwork {
             cluster: Arc::clone(&cluster),
@@ -179,8 +176,8 @@ impl Node {
             metrics,
             statsd,
             tasks,
-            raft_log_needs_restart: log_needs_restart,
-            log_open_error,
+            raft_log_needs_restart: opened.log_needs_restart,
+            log_open_error: opened.log_open_error,
             serving,
             health,
             grpc,

@@ -108,7 +108,9 @@ impl Leaving {
         self.cluster.orders(&self.others, &self.oracle).await;
         let ordered = self.cluster.submit(self.others[0], envelopes[1].clone()).await;
         assert_eq!(ordered, Ok(()));
-        envelopes.iter().for_each(|one| self.oracle.acknowledged(one));
+        for one in envelopes {
+            self.oracle.acknowledged(one);
+        }
     }
 
     async fn saved(&self) -> u64 {

@@ -54,7 +54,7 @@ pub(crate) async fn index_is_kept_while_only_the_last_files_grow() {
                 data.join("_fabric/second/blockfile_000000"),
                 [&before[..], &[0; 9000]].concat(),
             )
-            .expect("a file")
+            .expect("a file");
         };
         round_trip(&mut cluster, add_zeros, KEPT).await;
         assert!(index_files(&cluster) == index);

@@ -324,8 +324,9 @@ impl Pool {
             match self.admit(request.clone(), members.own(), members, ctx) {
                 Ok(()) => admitted.push(id),
                 Err(_) if has_room && ctx.keys.postpones(envelope, *kind) => {
-                    let pending = self.undecided.remove(&id);
-                    pending.iter().for_each(|pending| self.postponed.insert(pending));
+                    if let Some(pending) = self.undecided.remove(&id) {
+                        self.postponed.insert(&pending);
+                    }
                 }
                 Err(error) => {
                     let rejected = self.release(&id, &Exit::Rejected(error.to_string()));

@@ -120,7 +120,7 @@ impl HandOver {
             match self.node.saved_summary(&channel).count {
                 0 => return,
                 count if count < before || (self.calls > calls && !self.reported.is_empty()) => {
-                    backoff.reset()
+                    backoff.reset();
                 }
                 _ => {}
             }

@@ -17,7 +17,6 @@ const SMALLEST_RATE: u64 = 40;
 const NO_REMOVAL: u64 = 24 * 3_600_000;
 
 #[derive(Debug)]
-#[expect(clippy::struct_excessive_bools, reason = "the options are independent")]
 pub(super) struct BftOptions {
     /// The number of Byzantine members. The rest of the fault budget f is available for members that have lost data.
     pub(super) byzantine: usize,

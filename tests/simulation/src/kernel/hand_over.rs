@@ -50,7 +50,10 @@ impl<P: Protocol> World<P> {
             HandOver::Due(self.now + self.rng.millis(ROUND_MILLIS.0, ROUND_MILLIS.1))
         };
         self.process(run).ok_or("the node is down")?.hand_over = next;
-        copies.map_or(Ok(()), |copies| self.send_copies(run, &copies))
+        if let Some(copies) = copies {
+            self.send_copies(run, &copies);
+        }
+        Ok(())
     }
 
     pub(super) fn node_that_hands_over(&self) -> Option<usize> {
@@ -92,15 +95,15 @@ impl<P: Protocol> World<P> {
     }
 
     /// Sends nothing while a reachable consenter has a newer config, which may list this node again.
-    fn send_copies(&mut self, run: Run, copies: &Copies) -> SimResult {
+    fn send_copies(&mut self, run: Run, copies: &Copies) {
         let mut members = self.honest_members();
         members.retain(|node| self.reaches(run.node, *node));
         let sequence = |node: usize| Some(P::rules(self.state_of(node)?).bundle().sequence());
         if members.iter().any(|node| sequence(*node) > sequence(run.node)) {
-            return Ok(());
+            return;
         }
         let Some(node) = self.rng.try_pick(&members) else {
-            return Ok(());
+            return;
         };
         let (envelopes, stated) = (copies.envelopes.clone(), copies.absent_below);
         self.log(run.node, || {
@@ -116,7 +119,6 @@ impl<P: Protocol> World<P> {
                 world.receive_handed_over(node, HandedOver { owner, id, entry }, stated)
             })
         });
-        Ok(())
     }
 
     fn receive_handed_over(&mut self, node: usize, copy: HandedOver, stated: Height) -> SimResult {

@@ -45,7 +45,7 @@ impl Link {
             match Confirmation::for_commit(&self.recipients, SECOND_CHECK_TIMEOUT).await {
                 Confirmation::Block | Confirmation::Undecided { ordain_nodes: 0 } => return false,
                 Confirmation::Response | Confirmation::Undecided { .. } => {
-                    self.confirmation = Confirmation::Response
+                    self.confirmation = Confirmation::Response;
                 }
             }
         }

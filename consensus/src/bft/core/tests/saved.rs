@@ -39,7 +39,9 @@ fn saved_requests_outlast_an_outage() {
     for down in [[3, 4], [1, 4]] {
         let mut world = World::with(&impatient());
         world.ticks(SECOND);
-        down.into_iter().for_each(|id| world.crash(id));
+        for id in down {
+            world.crash(id);
+        }
         let running = (1..=4).filter(|id| !down.contains(id));
         for (id, names) in running.zip([["a", "b"], ["c", "d"]]) {
             for name in names {
@@ -48,7 +50,9 @@ fn saved_requests_outlast_an_outage() {
             }
         }
         world.ticks(300 * SECOND);
-        down.into_iter().for_each(|id| world.start(id));
+        for id in down {
+            world.start(id);
+        }
         world.ticks(120 * SECOND);
         assert_ordered_once(&mut world, 4);
     }

@@ -15,10 +15,10 @@ use crate::Failure;
 const ACCOUNT: &str = "/var/run/secrets/kubernetes.io/serviceaccount";
 const TIMEOUT: Duration = Duration::from_secs(5);
 
-/// The StatefulSets of a Helm release, and their pods.
+/// The `StatefulSets` of a Helm release, and their pods.
 ///
-/// The node `NAME-N` has a StatefulSet of that name, with the pod `NAME-N-0`. Charts up to 0.8.0 had one *shared*
-/// StatefulSet `NAME`, with the pods `NAME-N`. Such a pod keeps running its node until it is deleted.
+/// The node `NAME-N` has a `StatefulSet` of that name, with the pod `NAME-N-0`. Charts up to 0.8.0 had one *shared*
+/// `StatefulSet` `NAME`, with the pods `NAME-N`. Such a pod keeps running its node until it is deleted.
 pub(super) struct Release {
     name: String,
     sets_path: String,
@@ -46,7 +46,7 @@ impl Release {
         Ok(parse_pods(&sets, &self.list(&self.pods_path).await?))
     }
 
-    /// Returns the pods that the shared StatefulSet has created, with their ordinals.
+    /// Returns the pods that the shared `StatefulSet` has created, with their ordinals.
     pub(super) async fn shared_pods(&self) -> Result<Vec<(String, usize)>, Failure> {
         let pods = self.list(&self.pods_path).await?;
         let shared = elements(&pods).map(name_of).filter_map(|name| {
@@ -56,7 +56,7 @@ impl Release {
         Ok(shared.collect())
     }
 
-    /// Deletes the shared StatefulSet, if it exists, and leaves its pods running behind their nodes' Services.
+    /// Deletes the shared `StatefulSet`, if it exists, and leaves its pods running behind their nodes' Services.
     pub(super) async fn detach_shared_pods(&self) -> Result<(), Failure> {
         let path = format!("{}/{}", self.sets_path, self.name);
         // Kubernetes detaches the pods in the background. Until it has finished, Helm's deletion would still stop them.
