@@ -75,7 +75,7 @@ pub trait Wal: Send + Sync {
 #[derive(Clone)]
 pub struct SharedWal {
     pub(crate) log: Arc<dyn Wal>,
-    /// The same log.
+    /// The log, with its summaries of the saved envelopes.
     pub(crate) tracked: Arc<TrackedLog>,
     pub(crate) writer: LogWriter,
     pub(crate) serving: watch::Receiver<bool>,

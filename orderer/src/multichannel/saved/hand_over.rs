@@ -85,7 +85,7 @@ impl Follower for HandingOver {
     }
 }
 
-/// How the ledger compares with those of the consenters.
+/// How the ledger compares with the consenters' ledgers.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 enum Sight {
     /// It has reached the height that they reported in this round.
@@ -104,7 +104,7 @@ struct HandOver {
     /// The last time at which a consenter may have got a copy, or could not order one because of maintenance mode.
     quiet_since: Instant,
     calls: usize,
-    /// What enough consenters have reported in the last call, by the id of the envelope.
+    /// The outcomes that enough consenters have reported in the last call, by the id of the envelope.
     reported: BTreeMap<u64, Exit>,
 }
 

@@ -14,7 +14,7 @@ use crate::multichannel::manager::removed_chain;
 use crate::multichannel::view::View;
 use crate::multichannel::{ChainSupport, ChannelLedger, LOGGER};
 
-/// What the removal of a channel does with its saved envelopes.
+/// Whether the removal of a channel keeps its saved envelopes.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub enum OnRemoval {
     /// They are ordered if this node joins the same chain again.

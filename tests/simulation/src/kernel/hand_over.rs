@@ -18,7 +18,7 @@ use crate::Bug;
 /// The range of the time between two searches, in milliseconds.
 const ROUND_MILLIS: (u64, u64) = (200, 2_000);
 
-/// What a process knows of the envelopes that it must hand over.
+/// The state of a process's hand-over.
 #[derive(Clone, Copy, PartialEq, Eq)]
 pub(super) enum HandOver {
     /// The log may have saved envelopes, and is read again at this time.

@@ -28,7 +28,7 @@ use crate::quorum::reports::own_address;
 
 /// A node that does not respond within this time counts as having no copy.
 const TIMEOUT: Duration = Duration::from_secs(5);
-/// The same for a bisection, which takes up to about a hundred requests.
+/// The time limit of a bisection, which takes up to about a hundred requests.
 const SEARCH_TIMEOUT: Duration = Duration::from_secs(20);
 /// The number of consecutive headers that a node must serve. One header proves nothing, because nodes keep single
 /// pruned blocks for verification.

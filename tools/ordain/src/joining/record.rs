@@ -1,4 +1,4 @@
-//! What the files beside a genesis block record about its channel: whether it has run, and which nodes should have it.
+//! The files beside a genesis block record facts about its channel: whether it has run, and which nodes should have it.
 
 use std::path::Path;
 

@@ -36,7 +36,7 @@ pub(crate) enum Submitter {
     Anyone,
 }
 
-/// What must hold after an update. Nodes are looked up before it, because it can remove the connected node.
+/// A condition that must hold after an update. Nodes are looked up before it, because it can remove the connected node.
 pub(super) enum Completion {
     /// The command does not wait, or the node is restarted after the update.
     Unobserved,
