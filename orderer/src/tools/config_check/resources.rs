@@ -13,17 +13,22 @@ use super::report::{ok, problem, warning};
 use crate::config::{DiskGuard, Listen};
 use crate::server::disk_guard::free_bytes;
 
-/// Returns a problem if `folder`, which is under the folder set by `key`, exists but cannot be used.
+/// Returns a problem if `folder`, which is under the folder set by `key`, exists but cannot be used. A dangling link is
+/// none, because a takeover repairs its link to the blocks.
 pub(super) fn unusable(key: &str, folder: &Path) -> Option<Finding> {
-    if !is_present(folder) {
-        return None;
-    }
+    folder.exists().then(|| folder_problem(key, folder))?
+}
+
+fn folder_problem(key: &str, folder: &Path) -> Option<Finding> {
     let finding = self::folder(key, folder);
     (finding.severity == Severity::Problem).then_some(finding)
 }
 
-/// Returns a problem if `folder` or one of its files exists but cannot be read and written.
+/// Returns a problem if `folder` or one of its files exists, even as a dangling link, but cannot be read and written.
 pub(super) fn unusable_with_files(key: &str, folder: &Path) -> Option<Finding> {
+    if !is_present(folder) {
+        return None;
+    }
     let unusable_file = |file: std::fs::DirEntry| {
         let path = file.path();
         // A running node deletes files.
@@ -36,7 +41,7 @@ pub(super) fn unusable_with_files(key: &str, folder: &Path) -> Option<Finding> {
         );
         Some(problem(Code::FolderUnusable, text))
     };
-    unusable(key, folder).or_else(|| folder.read_dir().ok()?.flatten().find_map(unusable_file))
+    folder_problem(key, folder).or_else(|| folder.read_dir().ok()?.flatten().find_map(unusable_file))
 }
 
 /// Checks whether this process can write to or create `folder`, which is configured by `key`.
