@@ -254,7 +254,9 @@ where
     /// Reserves memory for the next large message, then reads it.
     async fn receive_large(&mut self, bytes: usize) -> Result<Bytes, Status> {
         // A stream that stalls early then costs no more than with a small message, and takes no place in the queue.
-        while self.keeps_memory && self.deframer.buffered_bytes() < LARGE_BYTES_MIN && !self.ended {
+        // A consenter has its own queue, and its large messages must not count as buffered.
+        let is_client = self.keeps_memory && self.buffers.is_none();
+        while is_client && self.deframer.buffered_bytes() < LARGE_BYTES_MIN && !self.ended {
             std::future::poll_fn(|cx| self.poll_chunk(cx)).await?;
         }
         let share = self.budget.take(bytes).await?;
