@@ -191,7 +191,8 @@ impl Forwarder {
                 timer.grace = timer.grace.max(timeouts.grace);
             }
             let waited = (ctx.now - timer.since).saturating_sub(timer.grace);
-            let is_refused = timeouts.is_leader_working && timer.first_forwarded_at.is_some();
+            let is_refused =
+                timeouts.is_leader_working && timer.first_forwarded_at.is_some() && !timer.is_proposed;
             timer.refused_ticks += u64::from(is_refused && timer.is_overdue);
             // A saved request outlasts every outage.
             let is_expired = if request.submission.needs_save {

@@ -352,6 +352,16 @@ impl BftCore {
         };
         if self.forwarder.has_overdue() {
             self.sync.request_states(&self.members, ctx); // the responses show whether a quorum is active
+            for id in self
+                .round
+                .accepted()
+                .iter()
+                .flat_map(|accepted| &accepted.requests)
+            {
+                if let Some((_, _, timer)) = self.pool.timer(id) {
+                    timer.is_proposed = true;
+                }
+            }
         }
         self.forwarder
             .tick(state, timeouts, &mut self.pool, &self.members, ctx);

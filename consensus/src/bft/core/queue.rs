@@ -76,6 +76,8 @@ pub(super) struct Timer {
     pub(super) is_shared: bool,
     /// The ticks for which a working leader has omitted the overdue request.
     pub(super) refused_ticks: u64,
+    /// The leader has proposed the request, and so does not refuse it. Recorded only while a request is overdue.
+    pub(super) is_proposed: bool,
 }
 
 /// A request and its origin, with write access to its timer only.

@@ -71,6 +71,23 @@ fn request_that_a_working_leader_refuses_is_a_counted_loss() {
 }
 
 #[test]
+fn request_in_an_undecided_proposal_is_not_refused() {
+    let mut world = World::with(&BftConfig {
+        complain_timeout: Duration::from_millis(1),
+        remove_timeout: Duration::from_millis(1),
+        ..impatient()
+    });
+    world.ticks(SECOND);
+    world.loses = |_, to, content| to == 2 && matches!(content, Content::Commit(_));
+    world.node(2).is_fetching_slow = true;
+    world.submit(2, request("a"));
+    world.run();
+    world.ticks(SECOND);
+    assert_eq!((world.node(1).height(), world.node(2).height()), (2, 1));
+    assert_eq!((world.losses(2), saved(&world, 2)), (vec![], 1));
+}
+
+#[test]
 fn full_pool_waits_through_maintenance_and_a_restart() {
     let mut world = World::with(&BftConfig {
         pool_size: 2,
