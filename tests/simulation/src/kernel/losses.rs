@@ -55,10 +55,13 @@ impl<P: Protocol> World<P> {
             return Vec::new();
         };
         let kept = member.core.unordered().map(|one| identity(one.envelope.entry()));
-        let kept: BTreeSet<_> = kept.collect();
-        let gone = member
-            .held
-            .extract_if(.., |one| !kept.contains(&identity(&one.entry)));
+        let mut kept: Vec<_> = kept.collect();
+        // Identical envelopes can leave one at a time.
+        let gone = member.held.extract_if(.., |one| {
+            let identity = identity(&one.entry);
+            let index = kept.iter().position(|other| *other == identity);
+            index.map(|index| kept.swap_remove(index)).is_none()
+        });
         let mut missing: Vec<_> = gone.collect();
         let data = self.invariants.no_fork.chain().flat_map(|block| &block.data);
         let ordered: BTreeSet<_> = data.flat_map(|data| &data.data).map(identity).collect();
