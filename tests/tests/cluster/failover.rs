@@ -185,6 +185,12 @@ pub(crate) async fn submission_to_unresponsive_node_times_out() {
     file.orderers[0].address.clone_from(&address);
     file.write(&connection).expect("a connection file");
     let errors = fail(&connection, "broadcast --timeout 4s");
+    assert!(errors.contains("error: the data was not ordered"), "{errors}");
+    // Data that is safe for peers is sent without a look at the config.
+    let safe = connection.with_file_name("safe");
+    std::fs::write(&safe, b"\n\x04\x12\x02\x12\x00").expect("a file");
+    let command = format!("broadcast {} --acknowledge accepted --timeout 4s", safe.display());
+    let errors = fail(&connection, &command);
     let waiting = format!("waiting for a response from {address}; envelopes in flight: 1");
     let ended = format!("error: no response from {address} within 4s; envelopes in flight: 1");
     assert!(errors.contains(&waiting) && errors.contains(&ended), "{errors}");

@@ -282,7 +282,15 @@ pub(crate) async fn follower_searches_its_blocks_before_it_prunes_them() {
     let prune = async || {
         cluster.ordain_at(
             node,
-            &["channel", "prune", "fixture", "--older-than", "0s", "--yes"],
+            &[
+                "channel",
+                "prune",
+                "fixture",
+                "--older-than",
+                "0s",
+                "--last-copy",
+                "--yes",
+            ],
         );
         let retention = cluster.info(node).await?.retention?;
         (retention.first_block >= removal).then_some(())
