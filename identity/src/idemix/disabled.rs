@@ -1,12 +1,5 @@
 //! Replaces the crate `idemix` in builds without pairing arithmetic. MSP definitions pass unchecked, and every identity is refused.
 
-#![expect(
-    dead_code,
-    clippy::unnecessary_wraps,
-    clippy::unused_self,
-    reason = "mirrors the function signatures of the crate that it replaces"
-)]
-
 #[derive(Clone, Debug, PartialEq, Eq, thiserror::Error)]
 #[error("this binary was built without the Cargo feature `idemix`")]
 pub struct Error;
