@@ -170,7 +170,7 @@ impl Submission {
 }
 
 /// How a submission is ordered.
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub enum SubmissionKind {
     /// Ordered in a batch with other envelopes.
     Normal,

@@ -11,13 +11,10 @@
 use std::collections::BTreeMap;
 
 use bytes::Bytes;
-use protos::{ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope, Height};
 use tokio::sync::watch;
 
 use crate::member::Member;
-
-/// The config sequence that marks an empty envelope as a placeholder for a single forwarding number.
-pub(crate) const PLACEHOLDER_SEQ: ConfigSeq = ConfigSeq(u64::MAX);
 
 /// A message between orderers about one channel.
 #[derive(Clone, Debug, PartialEq)]
@@ -35,30 +32,21 @@ pub enum ClusterMessage {
         envelope: Envelope,
         /// The config sequence at which the envelope was validated.
         config_seq: ConfigSeq,
-        /// The sender's sequence mark; `None` from nodes that do not number envelopes.
+        /// `None` from other implementations.
         mark: Option<ForwardMark>,
     },
 }
 
 impl ClusterMessage {
-    /// Returns a message that uses up the number of a dropped envelope, so that the leader accepts the next number.
-    pub fn placeholder(mark: ForwardMark) -> Self {
-        Self::Submit {
-            envelope: Envelope::from_received(Bytes::new()).expect("an empty message is a valid envelope"),
-            config_seq: PLACEHOLDER_SEQ,
-            mark: Some(mark),
-        }
-    }
-
     /// Returns true for an envelope that the sender does not retain and therefore cannot resend.
     pub fn is_unmarked_envelope(&self) -> bool {
         matches!(self, Self::Submit { mark: None, .. })
     }
 
-    /// Returns the sequence number from an envelope's mark.
-    pub fn number(&self) -> Option<u64> {
+    /// Returns the key from an envelope's mark.
+    pub fn key(&self) -> Option<ForwardKey> {
         match self {
-            Self::Submit { mark, .. } => mark.map(|mark| mark.number),
+            Self::Submit { mark, .. } => mark.map(|mark| mark.key),
             Self::Consensus { .. } => None,
         }
     }
@@ -78,21 +66,50 @@ impl From<VectoredMessage> for ClusterMessage {
     }
 }
 
-/// Identifies a forwarded envelope to the leader of one term. An envelope keeps its incarnation and number across terms and
-/// restarts.
+/// Identifies an accepted envelope across terms, restarts and senders (ADR 016).
+#[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
+pub struct ForwardKey {
+    /// Identifies the run of the chain that has accepted the envelope.
+    pub incarnation: u64,
+    /// Ascends in order of arrival, and is at least 1.
+    pub number: u64,
+}
+
+/// Accompanies a forwarded envelope within one term.
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
 pub struct ForwardMark {
     /// The leader's term.
     pub term: u64,
-    /// Identifies the run of the sender's chain that numbered the envelope.
-    pub incarnation: u64,
-    /// The sequence number, counting consecutively from 1. If the envelope is empty, no more envelopes up to this
-    /// number will be sent.
-    pub number: u64,
+    pub key: ForwardKey,
     /// The id that the sender believes it has. The sender can omit it.
     pub sender: Option<ConsenterId>,
-    /// The sender keeps the envelope through maintenance mode, so the leader must keep its copy too.
+    /// The envelope waits through maintenance mode, so the receiver must keep its copy too.
     pub is_saved: bool,
+    /// `None` from and to Ordain 0.8.0.
+    pub copy: Option<ForwardedCopy>,
+}
+
+/// The sender's statements about one copy of an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub struct ForwardedCopy {
+    /// The sender has not found the envelope in the blocks below this height.
+    pub absent_below: Height,
+    /// The envelope that must arrive first.
+    pub previous: Option<ForwardKey>,
+    pub source: CopySource,
+    /// The block that the sending leader has assigned to the envelope.
+    pub block: Option<BlockNumber>,
+}
+
+/// Why the sender has an envelope.
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+pub enum CopySource {
+    /// It has accepted the envelope in this run.
+    Accepted,
+    /// It has accepted the envelope in an earlier run.
+    Restored,
+    /// It holds the envelope for another member.
+    Held,
 }
 
 /// Each kind has its own stream and bounded queue per peer, to avoid head-of-line blocking.

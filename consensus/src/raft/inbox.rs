@@ -200,7 +200,7 @@ mod tests {
 
     use super::*;
     use crate::testing::envelope;
-    use crate::transport::ForwardMark;
+    use crate::transport::{ForwardKey, ForwardMark};
 
     fn consensus(kind: u8, bytes: usize) -> ClusterMessage {
         let mut payload = vec![TYPE_FIELD, kind];
@@ -213,10 +213,13 @@ mod tests {
 
     const MARK: ForwardMark = ForwardMark {
         term: 1,
-        incarnation: 1,
-        number: 1,
+        key: ForwardKey {
+            incarnation: 1,
+            number: 1,
+        },
         sender: None,
         is_saved: false,
+        copy: None,
     };
 
     fn submit(bytes: usize, mark: Option<ForwardMark>) -> ClusterMessage {

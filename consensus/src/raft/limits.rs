@@ -22,9 +22,6 @@ pub struct Limits {
     /// A leader queues, per sender, this many times the bytes that a member may have pending. The margin covers the
     /// queue's overhead and envelopes that the sender has given up. The sender retransmits the rest.
     pub forwarded_factor: usize,
-    /// Follower runs that a leader tracks in one term; at least one per member. A leader that forgot a run could order
-    /// its envelopes twice, so it ends its term instead.
-    pub runs: usize,
     /// Leadership transfers per config, after which a leader drops its own update that requires them, or steps down for a
     /// forwarded one. Otherwise two members that are both to be removed would transfer leadership forever.
     pub transfers: u32,
@@ -66,7 +63,6 @@ impl Default for Limits {
             unsynced_bytes: 64 << 20,
             held_readies: 8192,
             forwarded_factor: 4,
-            runs: 1 << 16,
             transfers: 5,
             committed_bytes: 16 << 20,
             large_append_bytes: 64 << 10,

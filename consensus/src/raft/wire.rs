@@ -40,8 +40,16 @@ pub(super) struct StalledMetadata {
 /// term has one leader process, so the declaration cannot outlive a downgrade. Other implementations ignore it.
 pub(super) const DEDUPLICATES: &[u8] = b"\xa2\x06\x00";
 
+/// An empty field 102 in `raftpb.Message`, with which a member declares that it follows ADR 016. Other implementations and
+/// Ordain 0.8.0 ignore it.
+pub(super) const READS_KEYS: &[u8] = b"\xb2\x06\x00";
+
 pub(super) fn declares_deduplication(message: &[u8]) -> bool {
     protos::limits::contents(message, 100).next().is_some()
+}
+
+pub(super) fn declares_keys(message: &[u8]) -> bool {
+    protos::limits::contents(message, 102).next().is_some()
 }
 
 /// An empty field 101 in `raftpb.Message`, with which a follower declares that no client waits for its blocks. Other

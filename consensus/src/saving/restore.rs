@@ -8,12 +8,12 @@ use protos::wire::common::Block;
 use protos::{BlockNumber, ChannelId, Height};
 
 use crate::request::config_update;
-use crate::wal::{SavedEnvelope, SavedEnvelopes};
+use crate::wal::SavedEnvelopes;
 
 /// Returns the saved envelopes that are in none of the blocks below `height`, which then count as searched. Each block
 /// entry accounts for the oldest envelope with the same `key`. Performs blocking I/O.
 ///
-/// If `read` cannot return a block, its envelopes are kept and marked as in doubt, because a second copy is better than a loss.
+/// If `read` cannot return a block, its envelopes are kept, because a second copy is better than a loss.
 pub fn restore<K: Ord, E: Display>(
     channel: &ChannelId,
     saved: &SavedEnvelopes,
@@ -52,15 +52,11 @@ pub fn restore<K: Ord, E: Display>(
     }
     let mut indexes: Vec<_> = missing.into_values().flatten().collect();
     indexes.sort_unstable();
-    let restored = |one: &SavedEnvelope| SavedEnvelope {
-        is_in_doubt: one.is_in_doubt || failure.is_some(),
-        ..one.clone()
-    };
     SavedEnvelopes {
         searched: height.tip().unwrap_or(BlockNumber::GENESIS),
         envelopes: indexes
             .into_iter()
-            .map(|index| restored(&saved.envelopes[index]))
+            .map(|index| saved.envelopes[index].clone())
             .collect(),
         origin: saved.origin.clone(),
     }

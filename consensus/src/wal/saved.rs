@@ -20,7 +20,7 @@ pub struct SavedEnvelopes {
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub struct SavedEnvelope<E = Envelope> {
-    /// Ascends in order of arrival. On Raft, this is also the number with which the envelope is forwarded.
+    /// Ascends in order of arrival. On Raft, this is also the number in its [key](crate::transport::ForwardKey).
     pub id: u64,
     /// On Raft, the run of the chain that assigned `id`. On solo, identifies the ledger. On BFT, 0.
     pub incarnation: u64,
@@ -28,8 +28,6 @@ pub struct SavedEnvelope<E = Envelope> {
     pub kind: SubmissionKind,
     /// The config sequence at which the envelope was validated.
     pub config_seq: ConfigSeq,
-    /// A Raft leader may have used up `id` without leaving a block that this node will find.
-    pub is_in_doubt: bool,
 }
 
 /// One change of a channel's saved envelopes.
@@ -101,7 +99,6 @@ impl<'a> SavedEnvelope<&'a Envelope> {
             envelope: &submission.envelope,
             kind: submission.kind,
             config_seq: submission.config_seq,
-            is_in_doubt: false,
         }
     }
 
@@ -112,7 +109,6 @@ impl<'a> SavedEnvelope<&'a Envelope> {
             envelope: self.envelope.clone(),
             kind: self.kind,
             config_seq: self.config_seq,
-            is_in_doubt: self.is_in_doubt,
         }
     }
 }

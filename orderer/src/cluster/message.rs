@@ -2,18 +2,21 @@
 //! (`docs/spec/wire.md` §9), without copying large payloads.
 
 use bytes::{BufMut as _, Bytes, BytesMut};
-use consensus::transport::{ClusterMessage, ForwardMark, VectoredMessage};
+use consensus::transport::{
+    ClusterMessage, CopySource, ForwardKey, ForwardMark, ForwardedCopy, VectoredMessage,
+};
 use prost::Message as _;
 use prost::encoding::{WireType, encode_key, encode_varint, encoded_len_varint, key_len};
 use protos::envelope::height_prefix;
 use protos::limits::LimitError;
 use protos::wire::orderer::cluster_node_service_step_request::Payload as NodePayload;
+use protos::wire::orderer::forwarded_copy::Source;
 use protos::wire::orderer::step_request::Payload;
 use protos::wire::orderer::{
     self, ClusterNodeServiceStepRequest, ConsensusRequest, NodeConsensusRequest, NodeTransactionOrderRequest,
     StepRequest, SubmitRequest,
 };
-use protos::{ConfigSeq, ConsenterId, Envelope};
+use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope, Height};
 
 use crate::codec;
 
@@ -296,20 +299,55 @@ fn total_len(buffers: &[Bytes]) -> usize {
 fn mark_from_wire(mark: orderer::ForwardMark) -> ForwardMark {
     ForwardMark {
         term: mark.term,
-        incarnation: mark.incarnation,
-        number: mark.number,
+        key: ForwardKey {
+            incarnation: mark.incarnation,
+            number: mark.number,
+        },
         sender: Some(ConsenterId(mark.sender)).filter(|id| id.0 != 0),
         is_saved: mark.is_saved,
+        copy: mark.copy.map(copy_from_wire),
+    }
+}
+
+fn copy_from_wire(copy: orderer::ForwardedCopy) -> ForwardedCopy {
+    ForwardedCopy {
+        absent_below: Height(copy.absent_below),
+        previous: (copy.previous_number != 0).then_some(ForwardKey {
+            incarnation: copy.previous_incarnation,
+            number: copy.previous_number,
+        }),
+        source: match copy.source() {
+            Source::Accepted => CopySource::Accepted,
+            Source::Restored => CopySource::Restored,
+            Source::Held => CopySource::Held,
+        },
+        block: (copy.block != 0).then_some(BlockNumber(copy.block)),
     }
 }
 
 fn mark_to_wire(mark: ForwardMark) -> orderer::ForwardMark {
     orderer::ForwardMark {
         term: mark.term,
-        incarnation: mark.incarnation,
-        number: mark.number,
+        incarnation: mark.key.incarnation,
+        number: mark.key.number,
         sender: mark.sender.map_or(0, |id| id.0),
         is_saved: mark.is_saved,
+        copy: mark.copy.map(copy_to_wire),
+    }
+}
+
+fn copy_to_wire(copy: ForwardedCopy) -> orderer::ForwardedCopy {
+    let source = match copy.source {
+        CopySource::Accepted => Source::Accepted,
+        CopySource::Restored => Source::Restored,
+        CopySource::Held => Source::Held,
+    };
+    orderer::ForwardedCopy {
+        absent_below: copy.absent_below.0,
+        previous_incarnation: copy.previous.map_or(0, |key| key.incarnation),
+        previous_number: copy.previous.map_or(0, |key| key.number),
+        source: source.into(),
+        block: copy.block.map_or(0, |number| number.0),
     }
 }
 
@@ -360,17 +398,33 @@ mod tests {
 
     #[test]
     fn messages_of_any_length_round_trip() {
+        let key = |number| ForwardKey {
+            incarnation: u64::MAX,
+            number,
+        };
         let mark = ForwardMark {
             term: 4,
-            incarnation: u64::MAX,
-            number: 1,
+            key: key(3),
             sender: Some(ConsenterId(4)),
             is_saved: true,
+            copy: Some(ForwardedCopy {
+                absent_below: Height(7),
+                previous: Some(key(1)),
+                source: CopySource::Held,
+                block: Some(BlockNumber(9)),
+            }),
         };
         let mut messages = vec![
             submit(0, None),
             submit(10, Some(mark)),
-            submit(100_000, Some(ForwardMark { sender: None, ..mark })),
+            submit(
+                100_000,
+                Some(ForwardMark {
+                    sender: None,
+                    copy: None,
+                    ..mark
+                }),
+            ),
         ];
         for payload in [0, 1, COPIED_BYTES_MAX - 1, COPIED_BYTES_MAX, 300_000] {
             messages.extend([consensus(payload, 0), consensus(payload, 5)]);

@@ -5,7 +5,7 @@ use std::time::Duration;
 use bytes::Bytes;
 use prost::Message as _;
 use protos::ChannelId;
-use protos::wire::orderer::ForwardMark;
+use protos::wire::orderer::{ForwardMark, ForwardedCopy};
 use protos::wire::raftpb;
 use raftpb::{Entry, EntryType, MessageType};
 use sdk::Target;
@@ -455,6 +455,10 @@ pub(crate) async fn replayed_messages_change_nothing() {
                 number: 1,
                 sender: 0,
                 is_saved: false,
+                copy: Some(ForwardedCopy {
+                    absent_below: 1,
+                    ..ForwardedCopy::default()
+                }),
             };
             peer::submit(CHANNEL, envelope.clone(), Some(mark))
         })

@@ -180,6 +180,11 @@ impl View<'_> {
         most.max(2 * self.config.batch.limits.preferred_max_bytes())
     }
 
+    /// The bytes that this member keeps for one other member.
+    pub(super) fn forwarded_bytes_max(&self) -> usize {
+        self.limits.forwarded_factor * self.pending_bytes_max()
+    }
+
     pub(super) fn pending_ticks_max(&self) -> u64 {
         let ticks = self.clock.to_ticks(self.limits.pending_timeout);
         ticks.max(4 * self.clock.election)

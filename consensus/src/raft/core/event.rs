@@ -1,5 +1,6 @@
 //! Inputs to the core: events and the initial state.
 
+use std::collections::BTreeSet;
 use std::time::Duration;
 
 use bytes::Bytes;
@@ -17,7 +18,7 @@ use crate::raft::Limits;
 use crate::raft::error::StateError;
 use crate::support::{BatchConfig, WriteError};
 use crate::ticket::{TicketId, TimerToken};
-use crate::transport::ClusterMessage;
+use crate::transport::{ClusterMessage, ForwardKey};
 use crate::wal::{LogState, SavedEnvelope};
 
 #[derive(Debug)]
@@ -46,8 +47,7 @@ pub enum Event {
     /// Forwarded envelopes that were not sent, because there is no stream or its queue is full.
     Unsent {
         to: ConsenterId,
-        /// The envelopes' sequence numbers, in ascending order.
-        numbers: Vec<u64>,
+        keys: BTreeSet<ForwardKey>,
     },
     /// Messages to a peer were dropped or its stream broke.
     Unreachable { to: ConsenterId },

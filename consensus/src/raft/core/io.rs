@@ -60,7 +60,7 @@ impl RaftCore {
                 }
                 let submission = Submission::forwarded(envelope, config_seq);
                 match mark {
-                    Some(mark) => self.leadership.forwarded(view!(self), from, submission, mark),
+                    Some(mark) => self.received_copy(from, submission, mark),
                     None => {
                         if let Some(submission) = self.adopt_unmarked(submission) {
                             self.pending.take_in(view!(self), None, submission, ctx);
@@ -109,11 +109,7 @@ impl RaftCore {
                 }
                 self.tracker.lag.record(view!(self), &incoming);
                 self.failover.note_message(&self.node, &incoming);
-                let is_from_ordain_leader =
-                    incoming.is_from_leader() && wire::declares_deduplication(payload);
-                if is_from_ordain_leader {
-                    self.forwarding.note_deduplication(incoming.term);
-                }
+                self.software.note_message(&incoming, payload);
                 if incoming.contradicts {
                     self.tracker.suspect_fork(view!(self), from, ctx);
                 }
@@ -122,7 +118,7 @@ impl RaftCore {
                 if !self.may_step(&incoming, vote, ctx) {
                     return;
                 }
-                let may_omit_response = is_from_ordain_leader && incoming.is_empty_append();
+                let may_omit_response = incoming.is_empty_append() && wire::declares_deduplication(payload);
                 let commit = self.node.commit();
                 match incoming.class {
                     MessageClass::VoteRequest => self.step_vote_request(incoming),
@@ -220,6 +216,7 @@ impl RaftCore {
             if self.node.leads() {
                 outgoing.payload.push(Bytes::from_static(wire::DEDUPLICATES));
             }
+            outgoing.payload.push(Bytes::from_static(wire::READS_KEYS));
             if outgoing.is_snapshot {
                 self.tracker.note_snapshot(view!(self), outgoing.to);
             }

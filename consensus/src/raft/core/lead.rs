@@ -6,30 +6,30 @@
 //!                                    │ a config or membership change is in flight, leadership is being transferred
 //! ```
 
-use std::collections::{BTreeMap, VecDeque};
+use std::collections::{BTreeMap, BTreeSet, VecDeque};
 
 use blockcutter::Receiver;
-use protos::idempotent::Position;
-use protos::{ConfigSeq, ConsenterId, Envelope, Height};
+use protos::{BlockNumber, ConfigSeq, ConsenterId, Envelope, Height};
 
 use super::apply::{ApplyState, Link};
 use super::block_queue::{BlockQueue, BuiltBlock};
 use super::config_facts::ConfigFacts;
 use super::context::{Clock, StepContext, Validity, View, view};
 use super::event::ActiveConfig;
-use super::forwarding::Forwarder;
 use super::member::Membership;
+use super::ordered::{OrderedEnvelopes, Search, Submitted};
 use super::peer_tracker::PeerTracker;
 use super::pending::{Arrival, PendingQueue};
 use super::persist::LogWrites;
+use super::software::PeerSoftware;
 use super::{Action, Notice};
 use crate::chain::{Submission, SubmissionKind};
 use crate::cut_timer::{CutTimer, TimerChange};
-use crate::history::{RequestIndex, RequestKey};
+use crate::history::RequestKey;
 use crate::raft::node::{Node, Settings};
 use crate::saving::Exit;
 use crate::ticket::TimerToken;
-use crate::transport::{ForwardMark, PLACEHOLDER_SEQ};
+use crate::transport::{CopySource, ForwardKey, ForwardMark};
 use crate::wal::VoterChange;
 
 /// A batch is cut early only when it has this fraction of the bytes in flight. Under a steady load, that spreads the
@@ -39,18 +39,32 @@ const EARLY_CUTS_PER_ROUND_TRIP: usize = 4;
 /// An envelope in the leader's queue.
 #[derive(Debug)]
 pub(super) struct QueuedEnvelope {
-    pub(super) envelope: Envelope,
-    pub(super) kind: SubmissionKind,
-    pub(super) config_seq: ConfigSeq,
+    envelope: Envelope,
+    kind: SubmissionKind,
+    config_seq: ConfigSeq,
+    mark: ForwardMark,
     /// Position in this node's pending queue, if the envelope was submitted on this node.
-    pub(super) own: Option<Arrival>,
+    own: Option<Arrival>,
     /// The member whose budget the envelope counts towards.
-    pub(super) sender: Option<ConsenterId>,
-    /// The envelope's owner keeps it through maintenance mode.
-    pub(super) is_saved: bool,
+    sender: Option<ConsenterId>,
 }
 
 impl QueuedEnvelope {
+    pub(super) fn local(submission: Submission, mark: ForwardMark, position: Arrival) -> Self {
+        Self {
+            envelope: submission.envelope,
+            kind: submission.kind,
+            config_seq: submission.config_seq,
+            mark,
+            own: Some(position),
+            sender: None,
+        }
+    }
+
+    fn absent_below(&self) -> Option<Height> {
+        self.mark.copy.map(|copy| copy.absent_below)
+    }
+
     fn bytes(&self) -> usize {
         size_of::<Self>() + self.envelope.entry().len()
     }
@@ -76,19 +90,16 @@ struct LeaderState {
     queue: VecDeque<QueuedEnvelope>,
     /// Bytes in `queue`, by sender.
     forwarded_bytes: BTreeMap<ConsenterId, usize>,
-    /// The envelopes that wait for the end of maintenance mode. Their numbers are used up, so their owners cannot send them again.
+    /// The envelopes that wait for the end of maintenance mode.
     postponed: VecDeque<QueuedEnvelope>,
+    postponed_keys: BTreeSet<ForwardKey>,
     postponed_bytes: usize,
     blocks: BlockQueue,
     /// The blocks that are not committed yet.
     proposed: VecDeque<ProposedBlock>,
     /// Index of the config block or membership change that is not applied yet.
     change_at: Option<u64>,
-    /// The last sequence number accepted, per run. The runs of a member that was removed and added again stay the same.
-    last_accepted: BTreeMap<u64, u64>,
-    /// The blocks of the idempotent submissions in this term, and of the envelopes that may be handed over, including
-    /// uncommitted ones.
-    admitted: RequestIndex,
+    ordered: OrderedEnvelopes,
     /// The batch timer expired, and the batch is not proposed yet.
     is_overdue: bool,
     /// When leadership was last offered.
@@ -110,12 +121,12 @@ impl LeaderState {
             queue: VecDeque::new(),
             forwarded_bytes: BTreeMap::new(),
             postponed: VecDeque::new(),
+            postponed_keys: BTreeSet::new(),
             postponed_bytes: 0,
             blocks: BlockQueue::new(term, link),
             proposed: VecDeque::new(),
             change_at: None,
-            last_accepted: BTreeMap::new(),
-            admitted: RequestIndex::default(),
+            ordered: OrderedEnvelopes::default(),
             is_overdue: false,
             transfer_at: None,
         }
@@ -134,67 +145,32 @@ impl LeaderState {
         }
     }
 
-    /// Whether the envelope may be in a block from `stated` on. The sender has searched the earlier blocks, and responds
-    /// to its client when it receives that block.
-    fn may_have_ordered(&self, key: RequestKey, stated: Height) -> bool {
-        stated < self.admitted.first() || self.admitted.newest_block(key) >= Some(stated.next_number())
-    }
-
-    /// Remembers the envelope that has just entered the cutter.
-    fn remember(&mut self, key: RequestKey, count_max: usize) {
+    /// Returns the block of the envelope that was ordered last.
+    fn newest_block(&self) -> BlockNumber {
         let last = self.blocks.last_number();
-        let block = if self.cutter.is_pending() {
+        if self.cutter.is_pending() {
             last.next()
         } else {
             last
-        };
-        self.admitted.push(key, Position::new(block, 0));
-        self.admitted.trim(count_max, block);
+        }
     }
 
-    /// Accepts each sequence number once, in order. An empty envelope that is not a placeholder skips all numbers up to
-    /// and including its own. A sender with an outdated id was removed and re-added; it retransmits after catching up.
-    fn accept_mark(&mut self, from: ConsenterId, mark: ForwardMark, submission: &Submission) -> bool {
-        if mark.term != self.term || mark.sender.is_some_and(|id| id != from) {
-            return false;
-        }
-        let last = self.last_accepted.entry(mark.incarnation).or_default();
-        let is_empty = submission.envelope.entry().is_empty();
-        if is_empty && submission.config_seq != PLACEHOLDER_SEQ {
-            *last = mark.number.max(*last);
-            return false;
-        }
-        let is_next = last.checked_add(1) == Some(mark.number);
-        *last += u64::from(is_next);
-        is_next && !is_empty
-    }
-
-    /// Keeps an envelope until the next config. The limit exceeds what the members can have pending.
+    /// Keeps one copy of an envelope until the next config. The limit exceeds what the members can have pending.
     fn postpone(&mut self, view: View<'_>, queued: QueuedEnvelope) {
         // A member accepts an envelope of any size while it is below its limit.
         let member_bytes = view.pending_bytes_max() + view.config.batch.limits.absolute_max_bytes();
-        if self.postponed_bytes < 2 * (view.members.ids().len() + 1) * member_bytes {
+        if self.postponed_bytes < 2 * (view.members.ids().len() + 1) * member_bytes
+            && self.postponed_keys.insert(queued.mark.key)
+        {
             self.postponed_bytes += queued.envelope.entry().len();
             self.postponed.push_back(queued);
         }
     }
 
     fn resume_postponed(&mut self) {
+        self.postponed_keys.clear();
         self.postponed.append(&mut self.queue);
         (self.queue, self.postponed_bytes) = (std::mem::take(&mut self.postponed), 0);
-    }
-
-    /// Takes the next envelope to order. The envelopes of a removed member overtake a config update, which may add the
-    /// member again under a new id. The member then forwards again all envelopes that are not in an earlier block.
-    fn dequeue(&mut self, members: &[ConsenterId]) -> Option<QueuedEnvelope> {
-        if self.queue.front()?.kind == SubmissionKind::Config {
-            self.queue.make_contiguous().sort_by_key(|queued| {
-                let is_removed = queued.sender.is_some_and(|id| !members.contains(&id));
-                // The removed member may itself have forwarded that update.
-                (!is_removed, is_removed && queued.kind == SubmissionKind::Config)
-            });
-        }
-        self.queue.pop_front()
     }
 }
 
@@ -211,6 +187,12 @@ impl Leadership {
         self.leading
             .as_ref()
             .is_some_and(|leading| leading.cutter.is_pending())
+    }
+
+    pub(super) fn has_queued(&self) -> bool {
+        self.leading
+            .as_ref()
+            .is_some_and(|leading| !leading.queue.is_empty())
     }
 
     /// True if nothing is queued or uncommitted.
@@ -268,32 +250,36 @@ impl Leadership {
         }
     }
 
-    /// Queues a numbered envelope from another member, unless it is a duplicate or out of order.
-    pub(super) fn forwarded(
-        &mut self,
-        view: View<'_>,
-        from: ConsenterId,
-        submission: Submission,
-        mark: ForwardMark,
-    ) {
+    /// Whether this member leads, and can queue another envelope of `from`.
+    pub(super) fn has_capacity(&self, view: View<'_>, from: ConsenterId) -> bool {
+        self.leading.as_ref().is_some_and(|leading| {
+            let queued = leading.forwarded_bytes.get(&from);
+            queued.is_none_or(|bytes| *bytes < view.forwarded_bytes_max())
+        })
+    }
+
+    /// Queues an envelope from another member.
+    pub(super) fn forwarded(&mut self, from: ConsenterId, submission: Submission, mark: ForwardMark) {
         let Some(leading) = &mut self.leading else {
             return;
         };
-        let has_capacity = leading
-            .forwarded_bytes
-            .get(&from)
-            .is_none_or(|bytes| *bytes < view.limits.forwarded_factor * view.pending_bytes_max());
-        if has_capacity && leading.accept_mark(from, mark, &submission) {
-            let queued = QueuedEnvelope {
-                envelope: submission.envelope,
-                kind: submission.kind,
-                config_seq: submission.config_seq,
-                sender: Some(from),
-                own: None,
-                is_saved: mark.is_saved,
-            };
-            *leading.forwarded_bytes.entry(from).or_default() += queued.bytes();
-            leading.queue.push_back(queued);
+        let queued = QueuedEnvelope {
+            envelope: submission.envelope,
+            kind: submission.kind,
+            config_seq: submission.config_seq,
+            mark,
+            own: None,
+            sender: Some(from),
+        };
+        *leading.forwarded_bytes.entry(from).or_default() += queued.bytes();
+        leading.queue.push_back(queued);
+    }
+
+    pub(super) fn tick(&mut self, view: View<'_>) {
+        if let Some(leading) = &mut self.leading
+            && view.clock.now.is_multiple_of(view.clock.election)
+        {
+            leading.ordered.sweep(Height::of_tip(view.apply.tip().number));
         }
     }
 
@@ -335,7 +321,7 @@ pub(super) struct Proposer<'a> {
     pub(super) node: &'a mut Node,
     pub(super) pending: &'a mut PendingQueue,
     pub(super) tracker: &'a mut PeerTracker,
-    pub(super) forwarding: &'a Forwarder,
+    pub(super) software: &'a PeerSoftware,
     pub(super) clock: &'a Clock,
     pub(super) log: &'a LogWrites,
     pub(super) apply: &'a ApplyState,
@@ -350,9 +336,7 @@ impl Proposer<'_> {
         let Some(mut leading) = self.leadership.leading.take() else {
             return;
         };
-        if leading.last_accepted.len() > self.settings.limits.runs {
-            self.node.step_down();
-        } else if leading.is_ready {
+        if leading.is_ready {
             self.follow_progress(&mut leading);
             self.propose(&mut leading);
             self.change_members(&mut leading, ctx);
@@ -424,12 +408,19 @@ impl Proposer<'_> {
     fn drain(&mut self, leading: &mut LeaderState, ctx: &mut StepContext<'_>) {
         let mut checks = 0;
         while self.may_order(leading) && checks < self.settings.limits.checks {
-            let Some(mut queued) = leading.dequeue(self.members.ids()) else {
+            let Some(mut queued) = leading.queue.pop_front() else {
                 break;
             };
             let sender = queued.sender.take();
             if let Some(sender) = sender {
                 *leading.forwarded_bytes.entry(sender).or_default() -= queued.bytes();
+            }
+            if leading
+                .ordered
+                .search(queued.mark.key, queued.kind, queued.absent_below())
+                != Search::Absent
+            {
+                continue;
             }
             if let Some(own) = queued.own.and_then(|slot| self.pending.get(slot)) {
                 queued.envelope = own.envelope.clone();
@@ -437,11 +428,21 @@ impl Proposer<'_> {
             }
             let is_stale = queued.config_seq < self.config.sequence;
             let (view, kind) = (view!(self), queued.kind);
-            match view.validity(&queued.envelope, kind, queued.config_seq, queued.is_saved, ctx) {
+            match view.validity(
+                &queued.envelope,
+                kind,
+                queued.config_seq,
+                queued.mark.is_saved,
+                ctx,
+            ) {
                 Validity::Valid(envelope) => {
                     // A config may have removed or replaced the owner.
-                    let may_have_left =
-                        is_stale || sender.is_some_and(|id| !self.members.ids().contains(&id));
+                    let may_have_left = is_stale
+                        || sender.is_some_and(|id| !self.members.ids().contains(&id))
+                        || queued
+                            .mark
+                            .copy
+                            .is_some_and(|copy| copy.source != CopySource::Accepted);
                     let queued = QueuedEnvelope { envelope, ..queued };
                     if kind == SubmissionKind::Normal {
                         self.order_normal(leading, queued, may_have_left);
@@ -481,14 +482,16 @@ impl Proposer<'_> {
         }
     }
 
-    /// An owner that has left hands its saved envelopes over as idempotent submissions, so its envelopes are remembered too.
-    /// Even one that needs no save may have been saved with a later one.
+    /// An owner that has left hands its saved envelopes over as idempotent submissions, so its envelopes are also compared by
+    /// creator and nonce. Even one that needs no save may have been saved with a later one.
     fn order_normal(&mut self, leading: &mut LeaderState, queued: QueuedEnvelope, may_have_left: bool) {
-        let stated = queued.envelope.idempotent_height();
-        let key = (stated.is_some() || may_have_left).then(|| self.key(&queued));
-        if key
-            .zip(stated)
-            .is_some_and(|(key, stated)| leading.may_have_ordered(key, stated))
+        let (submitted, stated) = match queued.envelope.idempotent_height() {
+            Some(height) => (Submitted::Idempotently, Some(height)),
+            None => (Submitted::Plainly, queued.absent_below()),
+        };
+        let request = (submitted == Submitted::Idempotently || may_have_left).then(|| self.key(&queued));
+        if let Some((request, stated)) = request.zip(stated)
+            && leading.ordered.search_request(request, submitted, stated) != Search::Absent
         {
             return;
         }
@@ -497,8 +500,11 @@ impl Proposer<'_> {
         for batch in ordered.batches {
             leading.blocks.push(batch, SubmissionKind::Normal);
         }
-        if let Some(key) = key {
-            leading.remember(key, self.settings.limits.history_requests);
+        let block = leading.newest_block();
+        leading.ordered.add(queued.mark.key, queued.kind, block);
+        if let Some(request) = request {
+            let count_max = self.settings.limits.history_requests;
+            leading.ordered.add_request(request, submitted, block, count_max);
         }
     }
 
@@ -533,6 +539,9 @@ impl Proposer<'_> {
             return true;
         }
         leading.blocks.push(vec![queued.envelope], SubmissionKind::Config);
+        leading
+            .ordered
+            .add(queued.mark.key, queued.kind, leading.newest_block());
         true
     }
 
@@ -569,7 +578,7 @@ impl Proposer<'_> {
         if leading.transfer_at.is_none_or(|at| now >= at + interval) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
-            let prefers = |id| self.leadership.transfers == 1 && self.forwarding.takes_marks(id);
+            let prefers = |id| self.leadership.transfers == 1 && self.software.runs_ordain(id);
             if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
                 self.node.transfer(to);
             }

@@ -14,8 +14,9 @@
 //! | component | state |
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
-//! | `forwarding` | envelopes forwarded to the leader |
-//! | `lead`, `block_queue` | the leader's queue, cutter and proposals |
+//! | `forwarding`, `inbound` | envelopes forwarded to the leader, and their order on arrival |
+//! | `software`, `release_0_8` | what the peers run; forwarding from and to Ordain 0.8.0 |
+//! | `lead`, `block_queue`, `ordered` | the leader's queue, cutter and proposals, and the keys in its blocks |
 //! | `persist`, `compact` | log writes in flight; checkpoints |
 //! | `apply`, `catch_up` | committed entries that become blocks; fetching blocks from other orderers |
 //! | `member` | consenter ids |
@@ -27,8 +28,8 @@
 //! | `invariants` | runtime checks of raft's safety rules |
 //!
 //! `RaftCore` coordinates the components. This file turns [`event`]s into [`action`]s. The other coordinating modules
-//! are `open` (startup), `io` (messages and log writes), `ledger` (blocks and configs), `snapshot`, `shutdown` and
-//! `status` (read-only queries).
+//! are `open` (startup), `io` (messages and log writes), `envelopes` (forwarded copies), `ledger` (blocks and configs),
+//! `snapshot`, `shutdown` and `status` (read-only queries).
 
 use protos::{ChannelId, ConsenterId};
 
@@ -40,11 +41,13 @@ mod catch_up;
 mod compact;
 mod config_facts;
 mod context;
+mod envelopes;
 pub mod event;
 mod eviction;
 mod failover;
 mod forwarding;
 mod halt;
+mod inbound;
 mod invariants;
 mod io;
 mod lag;
@@ -53,15 +56,18 @@ mod ledger;
 mod member;
 mod open;
 mod options;
+mod ordered;
 mod peer_tracker;
 mod pending;
 mod persist;
 mod refusals;
 mod rejoin;
+mod release_0_8;
 mod resume;
 mod seen_members;
 mod shutdown;
 mod snapshot;
+mod software;
 mod status;
 #[cfg(test)]
 mod tests;
@@ -87,6 +93,7 @@ use eviction::Eviction;
 use failover::Failover;
 use forwarding::Forwarder;
 use halt::HaltProgress;
+use inbound::Inbound;
 use invariants::{Invariants, ObservedState};
 use lead::{Leadership, Proposer};
 use member::Membership;
@@ -97,6 +104,7 @@ use refusals::Refusals;
 use seen_members::SeenMembers;
 use shutdown::RunState;
 use snapshot::DelayedSnapshot;
+use software::PeerSoftware;
 use voting::{VotingState, VotingStatus};
 
 /// A member of one raft channel.
@@ -126,6 +134,8 @@ pub struct RaftCore {
     refusals: Refusals,
     pending: PendingQueue,
     forwarding: Forwarder,
+    inbound: Inbound,
+    software: PeerSoftware,
     leadership: Leadership,
     invariants: Invariants,
 }
@@ -156,7 +166,7 @@ impl RaftCore {
     /// Records which peers run Ordain. A submit stream also reports that, but opens only when it is needed.
     pub(crate) fn identify_peers(&mut self, runs_ordain: impl Fn(ConsenterId) -> bool) {
         for id in self.tracker.ids() {
-            self.forwarding.set_takes_marks(id, runs_ordain(id));
+            self.software.set_runs_ordain(id, runs_ordain(id));
         }
     }
 
@@ -186,13 +196,8 @@ impl RaftCore {
             Event::Tick => self.tick(ctx),
             Event::Submitted { ticket, submission } => self.submitted(ticket, submission, ctx),
             Event::Received { from, message } => self.received(from, message, ctx),
-            Event::SubmitStreamOpened { to, supports_marks } => {
-                self.forwarding
-                    .stream_opened(view!(self), &mut self.pending, to, supports_marks, ctx);
-            }
-            Event::Unsent { to, numbers } => {
-                forwarding::mark_unsent(view!(self), &mut self.pending, to, &numbers);
-            }
+            Event::SubmitStreamOpened { to, supports_marks } => self.stream_opened(to, supports_marks, ctx),
+            Event::Unsent { to, keys } => self.unsent(to, &keys),
             Event::Unreachable { to } => self.node.unreachable(to),
             Event::PeersLost(lost) => self.peers_lost(lost, ctx),
             Event::Built(block) => self.leadership.block_built(block),
@@ -269,18 +274,6 @@ impl RaftCore {
         self.report_loss(ctx);
     }
 
-    /// A member that is catching up decides nothing on a config that it only replays, and forwards no restored envelope
-    /// that a missing block may contain.
-    fn recheck_and_forward(&mut self, ctx: &mut StepContext<'_>) {
-        if self.pending.needs_recheck() && self.is_current() {
-            self.leadership.discard(&self.pending.recheck(view!(self), ctx));
-        }
-        if !self.forwarding.is_restored_next(view!(self), &self.pending) || self.is_current() {
-            self.forwarding
-                .forward_to_leader(view!(self), &mut self.pending, &mut self.leadership, ctx);
-        }
-    }
-
     fn tick(&mut self, ctx: &mut StepContext<'_>) {
         self.clock.now += 1;
         self.refusals.begin_tick();
@@ -312,11 +305,8 @@ impl RaftCore {
         self.eviction
             .refresh_config_if_unheard(view!(self), &self.active, ctx);
         self.active.tick(view!(self), &mut self.seen, &self.tracker, ctx);
-        let is_in_touch = self.is_in_touch_with_leader();
-        self.forwarding
-            .tick(view!(self), is_in_touch, &mut self.pending, ctx);
         self.tracker.compare_while_leaderless(view!(self), ctx);
-        self.leadership.discard(&self.pending.expire(view!(self), ctx));
+        self.tick_envelopes(ctx);
     }
 
     fn may_campaign(&self) -> bool {
@@ -366,7 +356,7 @@ impl RaftCore {
             node: &mut self.node,
             pending: &mut self.pending,
             tracker: &mut self.tracker,
-            forwarding: &self.forwarding,
+            software: &self.software,
             clock: &self.clock,
             log: &self.log,
             apply: &self.apply,

@@ -22,6 +22,7 @@ use super::eviction::Eviction;
 use super::failover::Failover;
 use super::forwarding::Forwarder;
 use super::halt::HaltProgress;
+use super::inbound::Inbound;
 use super::invariants::Invariants;
 use super::lead::Leadership;
 use super::member::Membership;
@@ -33,6 +34,7 @@ use super::rejoin::{LogMatch, kept_hard_state, match_log};
 use super::resume::{newest_block, resume, with_remedy};
 use super::seen_members::SeenMembers;
 use super::shutdown::RunState;
+use super::software::PeerSoftware;
 use super::voting::{VotingState, VotingStatus};
 use super::{Action, Notice, RaftCore};
 use crate::raft::error::StateError;
@@ -200,7 +202,9 @@ impl RaftCore {
             tracker: PeerTracker::new(start.removed.filter(|removed| removed.id != start.id)),
             failover: Failover::default(),
             pending: PendingQueue::new(start.seed, start.incarnation, start.limits.history_requests),
-            forwarding: Forwarder::new(start.log.hard_state.term),
+            forwarding: Forwarder::default(),
+            inbound: Inbound::default(),
+            software: PeerSoftware::default(),
             leadership: Leadership::default(),
             invariants: Invariants::default(),
         };

@@ -10,7 +10,7 @@ use std::hash::BuildHasher;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
-use protos::{BlockNumber, ConfigSeq, Envelope};
+use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 
 use super::Notice;
 use super::config_facts::ConfigFacts;
@@ -20,8 +20,10 @@ use crate::chain::{Submission, SubmissionKind};
 use crate::history::{LazyHistory, RequestKey};
 use crate::saving::{Exit, Exits};
 use crate::ticket::{TicketError, TicketId};
+use crate::transport::{ClusterMessage, CopySource, ForwardKey, ForwardMark, ForwardedCopy};
 
 mod idempotent;
+mod invariants;
 mod saved;
 
 /// Position in order of arrival. Never reused.
@@ -44,16 +46,10 @@ pub(super) struct PendingEnvelope {
     /// The newest block at the time the envelope was first passed to a leader. Only later blocks can contain the
     /// envelope.
     pub(super) forwarded_at: Option<BlockNumber>,
-    /// The run that numbered the envelope, and its number. Numbers ascend through the queue.
-    pub(super) incarnation: u64,
-    pub(super) number: u64,
-    /// Set if the envelope was forwarded to another member in this term.
+    pub(super) key: ForwardKey,
+    /// Set if the envelope was forwarded in this term.
     pub(super) sent: Option<Sent>,
-    /// A leader may have used up the envelope's number without leaving a block that this node can find: it may have dropped
-    /// the envelope under a config that this node has not checked, a restore may have missed the block, or an earlier run may
-    /// have skipped the number.
-    is_in_doubt: bool,
-    key: EnvelopeKey,
+    content: Content,
     /// Set for an idempotent submission.
     pub(super) request: Option<RequestKey>,
 }
@@ -70,7 +66,7 @@ pub(super) struct Sent {
 }
 
 impl PendingEnvelope {
-    fn new(submission: Submission, incarnation: u64, number: u64) -> Self {
+    fn new(submission: Submission, key: ForwardKey) -> Self {
         let Submission {
             envelope,
             kind,
@@ -93,19 +89,44 @@ impl PendingEnvelope {
             is_postponed: false,
             since: 0,
             forwarded_at: None,
-            incarnation,
-            number,
+            key,
             sent: None,
-            is_in_doubt: false,
-            key: EnvelopeKey { hash: None, update },
+            content: Content { hash: None, update },
             request: None,
+        }
+    }
+
+    pub(super) fn submission(&self) -> Submission {
+        Submission {
+            envelope: self.envelope.clone(),
+            kind: self.kind,
+            config_seq: self.config_seq,
+            needs_save: self.needs_save,
+        }
+    }
+
+    pub(super) fn mark(&self, view: View<'_>, copy: ForwardedCopy) -> ForwardMark {
+        ForwardMark {
+            term: view.node.term(),
+            key: self.key,
+            sender: Some(view.node.id()),
+            is_saved: self.needs_save,
+            copy: Some(copy),
+        }
+    }
+
+    pub(super) fn message(&self, mark: Option<ForwardMark>) -> ClusterMessage {
+        ClusterMessage::Submit {
+            envelope: self.envelope.clone(),
+            config_seq: self.config_seq,
+            mark,
         }
     }
 }
 
-/// Key for matching an envelope against block entries.
+/// What an envelope is matched with block entries by.
 #[derive(Clone, Debug)]
-struct EnvelopeKey {
+struct Content {
     /// Set once the envelope is in `by_hash`.
     hash: Option<u64>,
     /// Set for config envelopes: the serialized update, or the entry if it cannot be read.
@@ -219,7 +240,25 @@ impl PendingQueue {
         self.ordered_end
     }
 
-    /// Returns the envelopes that were forwarded to another member in this term.
+    pub(super) fn found_end(&self) -> Arrival {
+        self.found_end
+    }
+
+    /// Describes a copy of the envelope at `position` that follows `last`. The oldest envelope has no predecessor.
+    pub(super) fn copy(&self, view: View<'_>, position: Arrival, last: Option<ForwardKey>) -> ForwardedCopy {
+        ForwardedCopy {
+            absent_below: Height::of_tip(view.apply.tip().number),
+            previous: last.filter(|_| position != self.first),
+            source: if self.is_restored(position) {
+                CopySource::Restored
+            } else {
+                CopySource::Accepted
+            },
+            block: None,
+        }
+    }
+
+    /// Returns the envelopes that were forwarded in this term.
     pub(super) fn sent(&mut self) -> impl Iterator<Item = (Arrival, &mut PendingEnvelope)> {
         let slots = (self.first..).zip(&mut self.slots);
         slots.filter_map(|(position, slot)| Some((position, slot.as_mut().filter(|one| one.sent.is_some())?)))
@@ -234,10 +273,14 @@ impl PendingQueue {
     /// Appends an envelope with the next number.
     pub(super) fn add(&mut self, ticket: Option<TicketId>, submission: Submission, now: u64) {
         self.last_number += 1;
+        let key = ForwardKey {
+            incarnation: self.incarnation,
+            number: self.last_number,
+        };
         self.push(PendingEnvelope {
             ticket,
             since: now,
-            ..PendingEnvelope::new(submission, self.incarnation, self.last_number)
+            ..PendingEnvelope::new(submission, key)
         });
     }
 
@@ -263,16 +306,17 @@ impl PendingQueue {
     }
 
     /// Records that the envelope is passed to a leader while `tip` is the newest block.
-    pub(super) fn mark_forwarded(
-        &mut self,
-        position: Arrival,
-        tip: BlockNumber,
-        sent: Option<Sent>,
-    ) -> Option<&PendingEnvelope> {
-        let waiting = self.get_mut(position)?;
-        waiting.forwarded_at.get_or_insert(tip);
-        waiting.sent = sent;
-        Some(waiting)
+    pub(super) fn mark_forwarded(&mut self, position: Arrival, tip: BlockNumber, sent: Sent) {
+        if let Some(waiting) = self.get_mut(position) {
+            waiting.forwarded_at.get_or_insert(tip);
+            waiting.sent = Some(sent);
+        }
+    }
+
+    pub(super) fn set_sent(&mut self, position: Arrival, sent: Sent) {
+        if let Some(waiting) = self.get_mut(position) {
+            waiting.sent = Some(sent);
+        }
     }
 
     pub(super) fn get(&self, position: Arrival) -> Option<&PendingEnvelope> {
@@ -300,7 +344,7 @@ impl PendingQueue {
         self.set_postponed(position, false);
         let at = self.at(position)?;
         let waiting = self.slots.get_mut(at)?.take()?;
-        if let Some(hash) = waiting.key.hash {
+        if let Some(hash) = waiting.content.hash {
             self.by_hash.remove(&(hash, position));
         }
         if let Some(key) = waiting.request {
@@ -334,14 +378,14 @@ impl PendingQueue {
     /// Removes the oldest normal envelope that equals this block entry.
     pub(super) fn take_normal(&mut self, entry: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(entry, number, |waiting| {
-            waiting.key.update.is_none() && waiting.envelope.entry() == entry
+            waiting.content.update.is_none() && waiting.envelope.entry() == entry
         })
     }
 
     /// Removes the oldest config envelope that contains this update.
     pub(super) fn take_config(&mut self, update: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(update, number, |waiting| {
-            waiting.key.update.as_ref() == Some(update)
+            waiting.content.update.as_ref() == Some(update)
         })
     }
 
@@ -372,9 +416,13 @@ impl PendingQueue {
         let start = self.at(self.unindexed_from).unwrap_or(0);
         let slots = (self.first + start as u64..).zip(self.slots.range_mut(start..));
         for (position, waiting) in slots.filter_map(|(position, slot)| Some((position, slot.as_mut()?))) {
-            let key = waiting.key.update.as_ref().unwrap_or(waiting.envelope.entry());
+            let key = waiting
+                .content
+                .update
+                .as_ref()
+                .unwrap_or(waiting.envelope.entry());
             let hash = self.hasher.hash_one(key);
-            waiting.key.hash = Some(hash);
+            waiting.content.hash = Some(hash);
             self.by_hash.insert((hash, position));
         }
         self.unindexed_from = self.end();
@@ -428,11 +476,7 @@ impl PendingQueue {
             return;
         };
         let before = std::mem::replace(&mut waiting.envelope, envelope);
-        let skips_config = waiting.config_seq.0.saturating_add(1) < config_seq.0;
         waiting.config_seq = config_seq;
-        // A second copy of a config update is harmless, because the first one makes it invalid.
-        let may_be_dropped = skips_config || waiting.kind == SubmissionKind::Config;
-        waiting.is_in_doubt |= may_be_dropped && waiting.forwarded_at.is_some();
         let after = waiting.envelope.entry().len();
         self.bytes = self.bytes - before.entry().len() + after;
     }
@@ -514,7 +558,9 @@ impl PendingQueue {
         // Postponed envelopes take no capacity, and only config updates are accepted during maintenance mode.
         let has_room =
             stale.kind == SubmissionKind::Normal || self.postponed_bytes < 2 * view.pending_bytes_max();
-        let may_wait = stale.needs_save && has_room;
+        // The leader would refuse an oversized copy, and then ignore the update that ends maintenance mode.
+        let fits = stale.envelope.size() <= view.config.batch.limits.absolute_max_bytes();
+        let may_wait = stale.needs_save && has_room && fits;
         match view.validity(&stale.envelope, stale.kind, stale.config_seq, may_wait, ctx) {
             Validity::Valid(envelope) => self.renew(position, envelope, sequence),
             Validity::Invalid(reason) => self.reject(position, Exit::Rejected, reason, ctx),

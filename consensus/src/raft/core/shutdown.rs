@@ -80,7 +80,7 @@ impl RaftCore {
         }
         // Only Ordain deduplicates forwarded envelopes. A leader that keeps running has no preference, or two members
         // with failing disks would pass leadership back and forth.
-        let prefers = |id| self.state == RunState::Halting && self.forwarding.takes_marks(id);
+        let prefers = |id| self.state == RunState::Halting && self.software.runs_ordain(id);
         if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
             self.node.transfer(to);
         }

@@ -73,7 +73,7 @@ impl RaftCore {
 
     fn is_led_by_fabric(&self) -> bool {
         let leader = self.node.leader();
-        leader.is_some_and(|leader| !self.forwarding.takes_marks(leader))
+        leader.is_some_and(|leader| !self.software.runs_ordain(leader))
     }
 
     /// Whether readers should move to another node, because this member has lacked a leader for longer than a short

@@ -27,7 +27,7 @@ impl Driver {
         }
         let unsent = std::mem::take(&mut self.unsent).into_iter();
         self.follow_ups
-            .extend(unsent.map(|(to, numbers)| Event::Unsent { to, numbers }));
+            .extend(unsent.map(|(to, keys)| Event::Unsent { to, keys }));
         if self.core.leads() {
             self.io.stopwatch.queued(self.core.queued_batches());
             self.io.stopwatch.settled(self.core.has_pending_batch());
@@ -125,11 +125,11 @@ impl Driver {
         }
     }
 
-    /// If sending fails, the envelope is retransmitted by number.
+    /// If sending fails, the envelope is retransmitted.
     fn forward(&mut self, to: ConsenterId, message: ClusterMessage) {
-        let number = message.number();
+        let key = message.key();
         if self.io.transport.send(to, MessageKind::Submit, message).is_err() {
-            self.unsent.entry(to).or_default().extend(number);
+            self.unsent.entry(to).or_default().extend(key);
         }
     }
 

@@ -42,7 +42,7 @@ use crate::driver::shell::SharedState;
 use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
 use crate::ticket::TicketId;
-use crate::transport::{ClusterMessage, Peer};
+use crate::transport::{ClusterMessage, ForwardKey, Peer};
 use crate::wal::LogWrite;
 use crate::wal::writer::Progress;
 
@@ -73,8 +73,8 @@ pub(super) struct Driver {
     connection_changes: watch::Receiver<()>,
     /// Peers reported as unreachable since the last tick.
     unreachable: BTreeSet<ConsenterId>,
-    /// Numbers of forwarded envelopes that could not be sent.
-    unsent: BTreeMap<ConsenterId, Vec<u64>>,
+    /// Forwarded envelopes that could not be sent.
+    unsent: BTreeMap<ConsenterId, BTreeSet<ForwardKey>>,
     /// Whether the leader refused this node at the last tick.
     is_refused: bool,
     /// The number of local submissions that may precede the next unmarked envelopes.

@@ -78,19 +78,16 @@ impl Stream {
         chain: &dyn Chain,
         channel: &ChannelId,
         from: ConsenterId,
-        mut message: ClusterMessage,
+        message: ClusterMessage,
     ) -> Result<(), ReceiveError> {
         if let ClusterMessage::Submit {
-            envelope,
-            config_seq,
-            mark,
+            envelope, config_seq, ..
         } = &message
             && let Some(error) = self.exceeded_limit(channel, envelope, *config_seq).await?
         {
             // The stream stays open, because a correct sender may not know yet that a config has lowered the limit.
             self.log_dropped(channel, from, &error);
-            let Some(mark) = mark else { return Ok(()) };
-            message = ClusterMessage::placeholder(*mark);
+            return Ok(());
         }
         if message.is_unmarked_envelope() {
             return chain.receive_when_room(from, message).await;

@@ -1,7 +1,7 @@
 //! The limits of a channel apply to the messages of its members.
 
 use bytes::Bytes;
-use consensus::transport::{ClusterMessage, ForwardMark, MessageKind};
+use consensus::transport::{ClusterMessage, ForwardKey, ForwardMark, MessageKind};
 use consensus::{ReceiveError, Transport};
 use futures::future::select_all;
 use protos::wire::common::HeaderType;
@@ -19,10 +19,13 @@ use crate::tls::testing::client;
 const LIMIT: usize = 100_000;
 const MARK: ForwardMark = ForwardMark {
     term: 1,
-    incarnation: 1,
-    number: 1,
+    key: ForwardKey {
+        incarnation: 1,
+        number: 1,
+    },
     sender: None,
     is_saved: false,
+    copy: None,
 };
 
 struct Pair {
@@ -81,7 +84,7 @@ async fn receive_limit_follows_the_config_on_an_open_stream() {
 }
 
 #[tokio::test]
-async fn forward_above_the_client_limits_only_uses_up_its_number() {
+async fn forward_above_the_client_limits_is_dropped_and_the_stream_continues() {
     let mut pair = Pair::start().await;
     let (many_signatures, mut config) = (
         signed(HeaderType::ConfigUpdate, [0x12, 0].repeat(1001)),
@@ -94,7 +97,9 @@ async fn forward_above_the_client_limits_only_uses_up_its_number() {
     ] {
         pair.send(&submit(entry.clone(), 0, None));
         pair.send(&submit(entry, 0, Some(MARK)));
-        assert_eq!(pair.next().await, ClusterMessage::placeholder(MARK));
+        let next = submit(signed(HeaderType::Message, vec![0]), 0, Some(MARK));
+        pair.send(&next);
+        assert_eq!(pair.next().await, next);
     }
 }
 

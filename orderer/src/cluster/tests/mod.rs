@@ -9,7 +9,7 @@ mod support;
 
 use std::time::Duration;
 
-use consensus::transport::{ClusterMessage, ForwardMark, MessageKind, SendError};
+use consensus::transport::{ClusterMessage, ForwardKey, ForwardMark, MessageKind, SendError};
 use protos::{ConfigSeq, ConsenterId, Envelope};
 use support::{Node, World, channel, consensus, text_of, until};
 
@@ -29,10 +29,13 @@ async fn messages_of_each_kind_arrive_intact_and_in_order() {
         config_seq: ConfigSeq(7),
         mark: Some(ForwardMark {
             term: 2,
-            incarnation: 3,
-            number,
+            key: ForwardKey {
+                incarnation: 3,
+                number,
+            },
             sender: None,
             is_saved: false,
+            copy: None,
         }),
     };
     for (kind, message) in [

@@ -127,7 +127,6 @@ impl World<Bft> {
                 envelope: Envelope::from_received(entry.clone()).map_err(violation)?,
                 kind,
                 config_seq: ConfigSeq(0),
-                is_in_doubt: false,
             });
         }
         promises.run_ended(run);

@@ -8,6 +8,7 @@
 //!   because a fault of the leader or its links lasts far into the quorum phase.
 //! - Only a deliberate resubmission may put the same envelope into a block again. On BFT channels, equal submissions
 //!   are one request, which appears once unless a Byzantine leader repeats it.
+//! - On Raft channels, the acknowledged envelopes of one stream are in the chain in their order.
 //! - On Raft channels, the SDK reports `committed` only after such an outcome, and an envelope that it reports as safe to
 //!   resend is in no block.
 //!
@@ -268,9 +269,11 @@ impl Acknowledged {
     /// Checks all submissions and outcomes against a complete chain.
     pub fn check<'a>(&self, chain: impl Iterator<Item = &'a Block>) -> Result<(), Violation> {
         let mut occurrences: BTreeMap<Bytes, BTreeMap<BlockNumber, u64>> = BTreeMap::new();
+        let mut positions = BTreeMap::new();
         for block in chain.skip(1) {
             let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
             for entry in block.data.iter().flat_map(|data| &data.data) {
+                positions.insert(entry, positions.len());
                 *occurrences
                     .entry(identity(entry))
                     .or_default()
@@ -283,7 +286,30 @@ impl Acknowledged {
             *blocks.entry(BlockNumber(u64::MAX)).or_default() += 1;
         }
         self.check_occurrences(&occurrences)?;
-        self.check_promises(&occurrences)
+        self.check_promises(&occurrences)?;
+        self.check_order(&positions)
+    }
+
+    /// A run has one stream per level. The entry of an envelope that was sent several times may be that of any submission.
+    fn check_order(&self, positions: &BTreeMap<&Bytes, usize>) -> Result<(), Violation> {
+        let mut newest = BTreeMap::new();
+        for ((run, ticket), promise) in self.promises.iter().filter(|_| !self.merges_duplicates) {
+            let is_acknowledged = promise.is_saved || matches!(promise.state, State::InBlock(_));
+            let is_unique = self.sent.get(&promise.identity) == Some(&1);
+            if let Some(position) = positions
+                .get(&promise.identity)
+                .filter(|_| is_acknowledged && is_unique)
+                && newest.insert((run, promise.needs_save), position) > Some(position)
+            {
+                return Err(format!(
+                    "acknowledged: node {}, ticket {}, {}: has overtaken an earlier envelope of its stream",
+                    run.node,
+                    ticket.0,
+                    name(&promise.identity)
+                ));
+            }
+        }
+        Ok(())
     }
 
     fn check_occurrences(
@@ -466,6 +492,9 @@ mod tests {
             let error = checker.check(good.iter()).unwrap_err();
             assert!(error.contains(text), "{error}");
         }
+        let swapped = checker(&["b", "a"], &[in_block(2), in_block(1)]);
+        let error = swapped.check(chain(&[&["genesis"], &["a"], &["b"]]).iter());
+        assert!(error.unwrap_err().contains("has overtaken"));
     }
 
     #[test]

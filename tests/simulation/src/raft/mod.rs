@@ -207,7 +207,10 @@ impl Protocol for Raft {
         world.execute(run, action)
     }
 
-    fn receive(world: &mut World<Self>, run: Run, from: usize, message: ClusterMessage) -> SimResult {
+    fn receive(world: &mut World<Self>, run: Run, from: usize, mut message: ClusterMessage) -> SimResult {
+        if world.nodes[run.node].state.is_previous_release {
+            message = transport::for_previous_release(message);
+        }
         match world.authenticate(run.node, from) {
             Some(from) => world.step(run, Event::Received { from, message }),
             None => Ok(()),

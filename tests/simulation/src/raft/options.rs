@@ -236,7 +236,6 @@ fn draw_limits(rng: &mut Rng) -> Limits {
     ] {
         *limit = rng.pick(&[1, small, *limit, *limit]);
     }
-    limits.runs = rng.pick(&[NODES, limits.runs]);
     limits.transfers = rng.between_u32(1, limits.transfers);
     if rng.chance(200) {
         limits.pending_timeout = Duration::from_millis(rng.pick(&[1, 3_000]));

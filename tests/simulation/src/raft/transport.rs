@@ -11,6 +11,7 @@ use protos::wire::raftpb::{self, MessageType};
 
 use super::limits::pass_through_stream;
 use super::{NODES, Raft};
+use crate::invariants::acknowledged::identity;
 use crate::kernel::{LinkEvent, Material, Micros, Run, SimResult, Stream, World, violation};
 
 impl World<Raft> {
@@ -41,6 +42,13 @@ impl World<Raft> {
         } else {
             message.clone()
         };
+        if let ClusterMessage::Submit {
+            envelope, mark: None, ..
+        } = &message
+        {
+            // A leader of the previous release cannot match this copy with the earlier one (ADR 016).
+            self.invariants.acknowledged.sent(identity(envelope.entry()));
+        }
         if self.protocol.options.has_tight_limits {
             message = pass_through_stream(message).map_err(|error| {
                 format!("node {receiver} refuses a message of node {}: {error}", run.node)
@@ -168,7 +176,22 @@ fn as_previous_release(message: &ClusterMessage) -> SimResult<ClusterMessage> {
     let metadata = PreviousMetadata::decode(metadata.clone()).map_err(violation)?;
     let metadata = is_from_leader.then(|| metadata.encode_to_vec());
     Ok(ClusterMessage::Consensus {
-        payload: payload.clone(),
+        payload: without_keys(payload),
         metadata: metadata.unwrap_or_default().into(),
     })
+}
+
+/// The field with which a member declares that it forwards by keys (`docs/spec/wire.md` §9).
+const READS_KEYS: &[u8] = b"\xb2\x06\x00";
+
+fn without_keys(payload: &Bytes) -> Bytes {
+    payload.slice_ref(payload.strip_suffix(READS_KEYS).unwrap_or(payload))
+}
+
+/// Removes the declaration that the previous release does not read. Both sides then forward as 0.8.0 does.
+pub(super) fn for_previous_release(mut message: ClusterMessage) -> ClusterMessage {
+    if let ClusterMessage::Consensus { payload, .. } = &mut message {
+        *payload = without_keys(payload);
+    }
+    message
 }

@@ -16,15 +16,18 @@ impl World {
         self.step(from, Event::SubmitStreamOpened { to, supports_marks });
     }
 
-    /// Delivers a forwarded envelope, optionally marked with a term, a number and the sender's claimed id.
+    /// Delivers a forwarded envelope, optionally marked as by 0.8.0, with a term, a number and the sender's claimed id.
     pub(super) fn forward(&mut self, (from, to): (u64, u64), name: &str, mark: Option<(u64, u64, u64)>) {
         let message = ClusterMessage::Submit {
             envelope: testing::envelope(name, 50),
             config_seq: ConfigSeq(0),
             mark: mark.map(|(term, number, sender)| ForwardMark {
                 term,
-                incarnation: 99,
-                number,
+                key: ForwardKey {
+                    incarnation: 99,
+                    number,
+                },
+                copy: None,
                 sender: Some(ConsenterId(sender)),
                 is_saved: false,
             }),

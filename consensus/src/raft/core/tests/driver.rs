@@ -8,7 +8,7 @@ use protos::{BlockNumber, ConsenterId, Height};
 
 use super::world::*;
 use crate::BuildJob as _;
-use crate::raft::wire::DEDUPLICATES;
+use crate::raft::wire::{DEDUPLICATES, READS_KEYS};
 
 impl World {
     pub(super) fn execute(&mut self, id: u64, actions: Vec<Action>) {
@@ -282,9 +282,12 @@ impl World {
 
     /// Delivers or drops one message.
     pub(super) fn deliver(&mut self) -> bool {
-        let Some((from, to, _, message)) = self.wire.pop_front() else {
+        let Some((from, to, _, mut message)) = self.wire.pop_front() else {
             return false;
         };
+        if self.release_0_8.contains(&from) || self.release_0_8.contains(&to) {
+            remove_declaration(&mut message, READS_KEYS);
+        }
         let runs = self.nodes.get(&to).is_some_and(|node| node.core.is_some());
         if runs && !self.cut.contains(&(from, to)) {
             let from = ConsenterId(from);
@@ -293,11 +296,18 @@ impl World {
         true
     }
 
-    /// Like [`deliver`](Self::deliver), without the field that distinguishes Ordain's messages from Fabric's.
+    /// Like [`deliver`](Self::deliver), without the fields that distinguish Ordain's messages from Fabric's.
     pub(super) fn deliver_as_fabric(&mut self) -> bool {
-        if let Some((.., ClusterMessage::Consensus { payload, .. })) = self.wire.front_mut() {
-            *payload = payload.slice_ref(payload.strip_suffix(DEDUPLICATES).unwrap_or(payload));
+        if let Some((.., message)) = self.wire.front_mut() {
+            remove_declaration(message, READS_KEYS);
+            remove_declaration(message, DEDUPLICATES);
         }
         self.deliver()
+    }
+}
+
+fn remove_declaration(message: &mut ClusterMessage, declaration: &[u8]) {
+    if let ClusterMessage::Consensus { payload, .. } = message {
+        *payload = payload.slice_ref(payload.strip_suffix(declaration).unwrap_or(payload));
     }
 }

@@ -52,6 +52,18 @@ fn saved_envelopes_are_ordered_once_after_a_long_maintenance() {
 }
 
 #[test]
+fn postponed_envelope_keeps_its_place_after_an_update_has_overtaken_it() {
+    let (mut world, leader, follower) = in_maintenance();
+    world.maintenance = 1..3;
+    update(&mut world, follower, "during maintenance");
+    world.tick(5 * ELECTION);
+    update(&mut world, follower, "off");
+    world.submit(follower, "later");
+    world.run();
+    assert_eq!(world.names(leader)[3..], [["own"], ["forwarded"], ["later"]]);
+}
+
+#[test]
 fn postponed_envelopes_survive_a_restart_and_a_new_leader() {
     let (mut world, leader, follower) = in_maintenance();
     for id in [follower, leader] {
@@ -213,4 +225,23 @@ fn hand_over_while_the_leader_has_a_copy(needs_save: bool) {
     world.fire(leader);
     assert_eq!(ordered(&world, leader), ["a"]);
     assert_matches!(world.ticket_outcome(leader, ticket), Some(Ok(_)));
+}
+
+#[test]
+fn restored_copy_does_not_repeat_the_hand_over_in_the_leaders_batch() {
+    let (mut world, leader, follower) = three();
+    world.batch = 100;
+    update(&mut world, leader, "larger batches");
+    let mut plain = copy("a", 0);
+    plain.envelope = protos::Envelope::from_received(plain.envelope.into_entry()).unwrap();
+    world.submit_as(follower, plain);
+    assert_eq!(world.leave(follower), 1);
+    world.needs_save = false;
+    world.submit_as(leader, copy("a", 2));
+    world.start(follower).unwrap();
+    world.tick(3);
+    world.fire(leader);
+    world.tick(5 * ELECTION);
+    assert_eq!(ordered(&world, leader), ["a"]);
+    assert_nothing_is_left(&mut world);
 }

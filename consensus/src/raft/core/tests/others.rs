@@ -92,9 +92,9 @@ fn unsent_envelopes_are_retried_without_mark_support() {
     for name in ["here", "gone"] {
         world.submit(follower, name);
     }
-    world.wire.clear();
-    let (to, numbers) = (ConsenterId(leader), vec![1]);
-    world.step(follower, Event::Unsent { to, numbers });
+    let keys = world.wire.drain(..).filter_map(|(.., message)| message.key());
+    let (to, keys) = (ConsenterId(leader), keys.take(1).collect());
+    world.step(follower, Event::Unsent { to, keys });
     assert_eq!(forwarded_in_flight(&world, follower), 0, "there is no stream yet");
     world.open_stream(follower, leader, false);
     assert_eq!(forwarded_in_flight(&world, follower), 1);

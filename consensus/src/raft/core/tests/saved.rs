@@ -235,61 +235,18 @@ fn saved_envelope_outlasts_a_long_outage() {
     assert_eq!(world.names(leader), [["a"]]);
 }
 
-/// Restarts a follower whose saved envelope "a" may be in a block that it cannot read. The leader has used up the number.
-fn restored_in_doubt() -> (World, u64, u64) {
+#[test]
+fn envelope_in_an_unreadable_block_is_ordered_again_and_leaves_the_node() {
     let (mut world, leader, follower) = three();
-    world.reconfigure(leader, consenters(&[1, 2, 3]), "unreadable");
-    world.tick(2);
-    world.cut_off(follower);
     world.submit(follower, "a");
-    assert_eq!(world.leave(follower), 1);
-    let log = &mut world.nodes.get_mut(&follower).unwrap().log;
-    log.saved.searched = protos::BlockNumber::GENESIS;
-    let saved = log.saved.envelopes[0].clone();
-    let mark = ForwardMark {
-        term: world.core(leader).status().term,
-        incarnation: saved.incarnation,
-        number: saved.id,
-        sender: None,
-        is_saved: true,
-    };
-    let message = ClusterMessage::Submit {
-        envelope: protos::Envelope::from_received(bytes::Bytes::new()).unwrap(),
-        config_seq: saved.config_seq,
-        mark: Some(mark),
-    };
-    let from = protos::ConsenterId(follower);
-    world.step(leader, Event::Received { from, message });
-    world.cut.clear();
+    assert_eq!(world.save(follower), 1);
+    world.tick(2);
+    world.crash(follower);
     world.has_unreadable_blocks = true;
     world.start(follower).unwrap();
-    world.has_unreadable_blocks = false;
-    (world, leader, follower)
-}
-
-#[test]
-fn overtaken_envelope_whose_number_is_used_up_gets_a_new_one() {
-    let (mut world, leader, follower) = restored_in_doubt();
-    world.tick(700);
-    assert_eq!(
-        world.save(follower),
-        1,
-        "nothing shows that the leader has passed it"
-    );
-    world.submit(follower, "b");
-    world.tick(700);
-    assert_eq!(world.names(leader), [["config"], ["b"], ["a"]]);
-    assert_eq!(world.save(follower), 0);
-}
-
-#[test]
-fn doubt_about_a_number_outlasts_a_restart() {
-    let (mut world, leader, follower) = restored_in_doubt();
-    assert_eq!(end_and_start(&mut world, follower), 1);
     world.tick(3);
-    world.submit(follower, "b");
-    world.tick(1_500);
-    assert_eq!(world.names(leader), [["config"], ["b"], ["a"]]);
+    assert_eq!(world.names(leader), [["a"], ["a"]]);
+    assert_eq!(world.save(follower), 0);
 }
 
 #[test]
@@ -358,7 +315,7 @@ fn restored_envelope_overtaken_by_another_nodes_copy_is_ordered_once() {
 }
 
 #[test]
-fn envelope_dropped_under_an_unchecked_config_gets_a_new_number() {
+fn envelope_dropped_under_an_unchecked_config_is_validated_again() {
     let (mut world, leader, follower) = three();
     let name = "invalid under config 1";
     forward_behind_config(&mut world, (leader, follower), &[name, "b"]);
@@ -509,9 +466,8 @@ fn readded_node_resumes_envelopes_under_new_id() {
     world.assert_no_fork();
 }
 
-/// The re-added node would forward a later envelope again.
 #[test]
-fn envelopes_of_removed_member_are_ordered_before_it_is_readded() {
+fn queued_envelopes_of_a_removed_and_readded_member_are_ordered() {
     let (mut world, leader, gone) = three();
     let rest: Vec<_> = [1, 2, 3].into_iter().filter(|id| *id != gone).collect();
     let other = *rest.iter().find(|id| **id != leader).unwrap();
@@ -537,7 +493,7 @@ fn envelopes_of_removed_member_are_ordered_before_it_is_readded() {
     world.tick(3);
     assert_eq!(
         world.names(leader).concat(),
-        ["config", "as member", "as voter", "config", "other"]
+        ["config", "config", "other", "as member", "as voter"]
     );
 }
 

@@ -24,7 +24,7 @@ use crate::testing;
 use crate::ticket::TimerToken;
 pub(super) use crate::ticket::{Outcome, TicketError, TicketId};
 use crate::transport::Peer;
-pub(super) use crate::transport::{ClusterMessage, ForwardMark, MessageKind};
+pub(super) use crate::transport::{ClusterMessage, ForwardKey, ForwardMark, MessageKind};
 pub(super) use crate::wal::LogWrite;
 use crate::wal::retire;
 pub(super) use crate::wal::{LogState, Participants};
@@ -76,6 +76,8 @@ pub(super) struct World {
     pub(super) wire: VecDeque<(u64, u64, MessageKind, ClusterMessage)>,
     /// Disconnected pairs of nodes.
     pub(super) cut: BTreeSet<(u64, u64)>,
+    /// Nodes that forward as Ordain 0.8.0 does.
+    pub(super) release_0_8: BTreeSet<u64>,
     pub(super) genesis: Block,
     pub(super) batch: u32,
     pub(super) preferred_bytes: u32,
@@ -144,6 +146,7 @@ impl World {
             nodes: BTreeMap::new(),
             wire: VecDeque::new(),
             cut: BTreeSet::new(),
+            release_0_8: BTreeSet::new(),
             genesis,
             batch: 1,
             preferred_bytes: 1 << 16,

@@ -2,7 +2,7 @@
 //!
 //! | data | fields after the version |
 //! |---|---|
-//! | save | needed earlier saves, last block searched, count of ranges: `u64` each; each range of pending ids: start, end; then each envelope: id, incarnation, config sequence, length: `u64` each; one byte of flags (1: it is a config; 2: it is in doubt); its bytes |
+//! | save | needed earlier saves, last block searched, count of ranges: `u64` each; each range of pending ids: start, end; then each envelope: id, incarnation, config sequence, length: `u64` each; one byte of flags (1: it is a config; 2: ignored); its bytes |
 //! | record `unordered`, which is only read and cleared | term, incarnation, numbers assigned, count forwarded, last block searched: `u64` each; then each envelope: config sequence, its number or 0, the newest block when it was forwarded or 0, length: `u64` each; four bytes (1 if it is a config; 1 if it has a number; 1 if it was forwarded; 0 pending, 1 ordered, 2 abandoned); its bytes. Empty if there are no envelopes |
 
 use bytes::Bytes;
@@ -15,7 +15,6 @@ use crate::wal::{Save, SavedEnvelope, SavedEnvelopes};
 /// The size of the fields that precede an envelope in a save.
 const ENVELOPE_HEAD_BYTES: usize = 33;
 const IS_CONFIG: u8 = 1;
-const IS_IN_DOUBT: u8 = 2;
 /// The state of a pending envelope in the record `unordered`.
 const PENDING: u8 = 0;
 
@@ -36,7 +35,7 @@ pub fn save_bytes(save: &Save) -> Bytes {
             bytes.extend_from_slice(&number.to_le_bytes());
         }
         let is_config = saved.kind == SubmissionKind::Config;
-        bytes.push(u8::from(is_config) * IS_CONFIG + u8::from(saved.is_in_doubt) * IS_IN_DOUBT);
+        bytes.push(u8::from(is_config) * IS_CONFIG);
         bytes.extend_from_slice(entry);
     }
     bytes.into()
@@ -59,7 +58,6 @@ pub fn read_save(bytes: &Bytes) -> Result<Save, InvalidRecord> {
             envelope: read_envelope(&mut reader, bytes, len)?,
             kind: kind(flags & IS_CONFIG),
             config_seq,
-            is_in_doubt: flags & IS_IN_DOUBT != 0,
         });
     }
     Ok(Save {
@@ -83,7 +81,7 @@ pub(super) fn read_unordered(bytes: &Bytes) -> Result<SavedEnvelopes, InvalidRec
     while !reader.rest.is_empty() {
         let (config_seq, number) = (ConfigSeq(reader.number()?), reader.number()?);
         let (_forwarded_at, len) = (reader.number()?, reader.number()?);
-        let [is_config, is_numbered, was_forwarded, state] = reader.array()?;
+        let [is_config, is_numbered, _was_forwarded, state] = reader.array()?;
         let envelope = read_envelope(&mut reader, bytes, len)?;
         if state == PENDING {
             last_number = last_number.saturating_add((is_numbered == 0).into());
@@ -93,8 +91,6 @@ pub(super) fn read_unordered(bytes: &Bytes) -> Result<SavedEnvelopes, InvalidRec
                 envelope,
                 kind: kind(is_config),
                 config_seq,
-                // The record does not tell which configs the envelope has skipped.
-                is_in_doubt: was_forwarded != 0,
             });
         }
     }

@@ -103,14 +103,13 @@ fn retired_record_identifies_its_chain() {
     assert!(read_retired(&Bytes::from_static(&[1; 40])).is_err());
 }
 
-fn saved(name: &str, id: u64, kind: SubmissionKind, is_in_doubt: bool) -> SavedEnvelope {
+fn saved(name: &str, id: u64, kind: SubmissionKind) -> SavedEnvelope {
     SavedEnvelope {
         id,
         incarnation: 77,
         envelope: crate::testing::envelope(name, 0),
         kind,
         config_seq: ConfigSeq(3),
-        is_in_doubt,
     }
 }
 
@@ -121,8 +120,8 @@ fn the_bytes_of_a_save_are_pinned() {
         searched: BlockNumber(12),
         pending: vec![4..6, 9..10],
         added: vec![
-            saved("a", 5, SubmissionKind::Config, false),
-            saved("b", 9, SubmissionKind::Normal, true),
+            saved("a", 5, SubmissionKind::Config),
+            saved("b", 9, SubmissionKind::Normal),
         ],
     };
     let bytes = save_bytes(&save);
@@ -130,9 +129,12 @@ fn the_bytes_of_a_save_are_pinned() {
         record([2, 12, 2, 4, 6, 9, 10, 5, 77, 3, 3]),
         b"\x01\x12\x01a".to_vec(),
         record([9, 77, 3, 3])[1..].to_vec(),
-        b"\x02\x12\x01b".to_vec(),
+        b"\x00\x12\x01b".to_vec(),
     ];
     assert_eq!(bytes, expected.concat());
+    let mut with_flag_of_0_8 = bytes.to_vec();
+    with_flag_of_0_8[bytes.len() - 4] = 2;
+    assert_eq!(read_save(&with_flag_of_0_8.into()).as_ref(), Ok(&save));
     assert_eq!(read_save(&bytes), Ok(save));
     assert!(read_save(&bytes.slice(..bytes.len() - 1)).is_err());
     assert!(read_save(&record([0, 0, u64::MAX]).into()).is_err());
@@ -157,9 +159,9 @@ fn record_of_a_shutdown_keeps_its_numbers_and_continues_them() {
     assert_eq!(state, LogState::default());
     read_record(UNORDERED, &bytes, &mut state).unwrap();
     let expected = [
-        saved("b", 8, SubmissionKind::Normal, true),
-        saved("d", 10, SubmissionKind::Config, true),
-        saved("e", 11, SubmissionKind::Normal, false),
+        saved("b", 8, SubmissionKind::Normal),
+        saved("d", 10, SubmissionKind::Config),
+        saved("e", 11, SubmissionKind::Normal),
     ];
     assert_eq!(
         (state.saved.searched, &state.saved.envelopes[..]),
