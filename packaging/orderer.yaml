@@ -103,8 +103,8 @@ General:
   CertReloadInterval: 10s
 
   Broadcast:
-    # When SUCCESS is returned: "accepted" once the envelope is on this node's disk, or "committed" once its block is
-    # durable and committed by a quorum. Each stream can override this setting.
+    # When SUCCESS is returned: "accepted" once the envelope is on this node's disk and, on Raft, held by a second
+    # node, or "committed" once its block is durable and committed by a quorum. Each stream can override this setting.
     Acknowledge: accepted
     # How long an envelope waits while there is no leader. Default: 5 s, or 1.5 election timeouts if that is less.
     LeaderWait:

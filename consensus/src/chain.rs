@@ -133,7 +133,8 @@ pub struct Submission {
     /// The config sequence, read before the envelope was validated. If the config has changed by the time it is
     /// ordered, the envelope is revalidated.
     pub config_seq: ConfigSeq,
-    /// The client accepts SUCCESS before the envelope is in a block, provided that the envelope is on this node's disk.
+    /// The client accepts SUCCESS before the envelope is in a block, provided that the envelope is on this node's disk and,
+    /// on Raft, held by another member.
     /// A chain that ignores this acknowledges the envelope with its block.
     pub needs_save: bool,
 }
@@ -240,6 +241,8 @@ pub struct ClusterStatus {
     pub leader: Option<ConsenterId>,
     /// Whether the leader is known to run Fabric. Only Raft members detect that.
     pub is_led_by_fabric: bool,
+    /// Whether a Raft member's SUCCESS rests on its own disk alone, because no other member can hold its envelopes.
+    pub lacks_holder: bool,
     /// The members whose last message had an unsupported version of the protocol, with that version.
     pub incompatible: Vec<(ConsenterId, u64)>,
     /// The members that participate: the leader hears them, and they can acknowledge the next entry. Includes the leader,

@@ -119,7 +119,7 @@ pub enum MessageKind {
     Heartbeat,
     /// Log entries and snapshots.
     Append,
-    /// Envelopes for the leader.
+    /// Envelopes for the leader, or for the leader's holder.
     Submit,
 }
 

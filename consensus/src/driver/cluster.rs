@@ -57,6 +57,9 @@ pub(crate) trait ClusterDriver {
 
     fn submit(&mut self, ticket: TicketId, submission: Self::Item);
 
+    /// Sends the messages that one batch of events shares. A save may start next.
+    fn end_batch(&mut self) {}
+
     /// Publishes changed state for the chain.
     fn publish(&mut self);
 
@@ -166,17 +169,20 @@ impl<E: Send + 'static, T: MailboxItem> DriverIo<E, T> {
 
     pub(crate) fn save_settled(&mut self, result: Result<(), LogError>) {
         match result {
-            Ok(()) => self.saves.finish(&mut self.backlog.open),
+            Ok(()) => self.saves.finish(),
             Err(error) => self.fail(ChainFailure::Log {
                 reason: error.to_string(),
             }),
         }
     }
 
+    pub(crate) fn is_disk_idle(&self) -> bool {
+        !self.has_open_log_write() && self.writing.is_empty()
+    }
+
     fn save_if_due(&mut self, core: &impl Unordered) {
         if self.exit.is_none() {
-            let is_disk_idle = !self.has_open_log_write() && self.writing.is_empty();
-            self.saves.poll(is_disk_idle, core, &mut self.backlog.open);
+            self.saves.poll(self.is_disk_idle(), core, &mut self.backlog.open);
         }
     }
 
@@ -215,6 +221,7 @@ pub(crate) async fn run(mut driver: impl ClusterDriver) -> DriverExit {
         }
         driver.next_event(&mut ticks).await;
         submit_backlog(&mut driver);
+        driver.end_batch();
         let (core, io) = driver.parts();
         io.save_if_due(core);
         let backlog = driver.backlog();

@@ -96,7 +96,7 @@ impl OpenTickets {
         }
     }
 
-    /// Ends the wait of the clients whose envelopes are not saved yet. The core keeps these envelopes.
+    /// Ends the wait of the clients whose envelopes are not acknowledged yet. The core keeps these envelopes.
     pub(crate) fn fail_unsaved(&self, outcome: &Outcome) {
         for call in self.awaiting_save(self.saved) {
             call.completion

@@ -1,4 +1,4 @@
-//! Writes the saves of a [`Saver`] to the log, and acknowledges their envelopes once they are synced.
+//! Writes the saves of a [`Saver`] to the log, and acknowledges their envelopes once they are synced and held.
 
 use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
@@ -7,10 +7,10 @@ use std::time::Duration;
 use protos::ChannelId;
 
 use crate::driver::open_tickets::OpenTickets;
-use crate::saving::{SaveAction, Saver, Unordered};
+use crate::saving::{HOLD_TIMEOUT, Saver, Unordered};
 use crate::ticket::TicketError;
 use crate::wal::writer::ChannelLog;
-use crate::wal::{LogError, LogWrite, SharedWal};
+use crate::wal::{LogError, LogWrite, Save, SharedWal};
 
 pub(crate) const OVERDUE: &str =
     "this node cannot save envelopes, because the disk of Consensus.WALDir is full or too slow";
@@ -48,13 +48,17 @@ impl Saves {
             self.is_overdue.store(true, Ordering::Relaxed);
             let reason = OVERDUE.to_owned();
             tickets.fail_unsaved(&Err(TicketError::Unknown { reason }));
+        } else if self.saver.take_hold_timeout() {
+            let seconds = HOLD_TIMEOUT.as_secs();
+            let reason = format!("no other consenter has confirmed the envelope within {seconds} seconds");
+            tickets.fail_unsaved(&Err(TicketError::Unknown { reason }));
         }
     }
 
-    /// Starts a save if one is due.
+    /// Starts a save if one is due, and sends the acknowledgements that are due.
     pub(crate) fn poll(&mut self, is_disk_idle: bool, core: &impl Unordered, tickets: &mut OpenTickets) {
-        let action = self.saver.poll(is_disk_idle, core);
-        self.execute(action, tickets);
+        let save = self.saver.poll(is_disk_idle, core);
+        self.execute(save, core, tickets);
     }
 
     /// Completes when the open save is durable or has failed. Pass the result to [`finish`](Self::finish). Cancel safe.
@@ -65,12 +69,10 @@ impl Saves {
         self.log.settled(self.written).await
     }
 
-    /// Acknowledges the envelopes of a save that has become durable.
-    pub(crate) fn finish(&mut self, tickets: &mut OpenTickets) {
+    /// Ends a save that has become durable. The next [`poll`](Self::poll) acknowledges its envelopes.
+    pub(crate) fn finish(&mut self) {
         self.is_overdue.store(false, Ordering::Relaxed);
-        if let Some(through) = self.saver.written() {
-            tickets.saved(through);
-        }
+        self.saver.written();
     }
 
     /// Brings the log up to date for a core that has stopped. Cancel safe.
@@ -80,13 +82,13 @@ impl Saves {
         tickets: &mut OpenTickets,
     ) -> Result<(), LogError> {
         loop {
-            let action = self.saver.save(core);
-            self.execute(action, tickets);
+            let save = self.saver.save(core);
+            self.execute(save, core, tickets);
             if !self.saver.is_writing() {
                 break;
             }
             self.settled().await?;
-            self.finish(tickets);
+            self.finish();
         }
         let count = core.unordered().count();
         if count > 0 && core.searched().is_some() {
@@ -99,21 +101,17 @@ impl Saves {
         Ok(())
     }
 
-    fn execute(&mut self, action: Option<SaveAction>, tickets: &mut OpenTickets) {
-        match action {
-            Some(SaveAction::Write(save)) => {
-                self.written += 1;
-                let save = Some(save);
-                self.log.write(
-                    self.written,
-                    LogWrite {
-                        save,
-                        ..LogWrite::default()
-                    },
-                );
-            }
-            Some(SaveAction::Acknowledge(through)) => tickets.saved(through),
-            None => {}
+    fn execute(&mut self, save: Option<Box<Save>>, core: &impl Unordered, tickets: &mut OpenTickets) {
+        if let Some(through) = self.saver.acknowledge(core) {
+            tickets.saved(through);
+        }
+        if save.is_some() {
+            self.written += 1;
+            let write = LogWrite {
+                save,
+                ..LogWrite::default()
+            };
+            self.log.write(self.written, write);
         }
     }
 }

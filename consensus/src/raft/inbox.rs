@@ -11,6 +11,7 @@ use std::sync::{Mutex, MutexGuard, PoisonError};
 use protos::ConsenterId;
 use tokio::sync::Notify;
 
+use super::wire;
 use crate::chain::ReceiveError;
 use crate::transport::ClusterMessage;
 
@@ -182,6 +183,7 @@ impl Queues {
 
 fn is_urgent(payload: &[u8]) -> bool {
     matches!(payload, [TYPE_FIELD, kind, ..] if !matches!(*kind, APPEND | SNAPSHOT | TIMEOUT_NOW))
+        || wire::read_confirmation(payload).is_some()
 }
 
 fn size(message: &ClusterMessage) -> usize {

@@ -19,7 +19,7 @@ pub struct Limits {
     pub unsynced_bytes: usize,
     /// `Ready`s that wait for the disk. Each heartbeat adds one. A leader pauses at half of it.
     pub held_readies: usize,
-    /// A leader queues, per sender, this many times the bytes that a member may have pending. The margin covers the
+    /// A leader queues, and a holder keeps, per sender, this many times the bytes that a member may have pending. The margin covers the
     /// queue's overhead and envelopes that the sender has given up. The sender retransmits the rest.
     pub forwarded_factor: usize,
     /// Leadership transfers per config, after which a leader drops its own update that requires them, or steps down for a

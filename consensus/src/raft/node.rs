@@ -417,6 +417,11 @@ impl Node {
         self.set_timeout();
     }
 
+    /// Sends heartbeats now, if this member leads.
+    pub(super) fn ping(&mut self) {
+        self.raw.ping();
+    }
+
     /// Raft aborts the transfer after an election timeout.
     pub(super) fn transfer(&mut self, to: ConsenterId) {
         self.raw.transfer_leader(to.0);

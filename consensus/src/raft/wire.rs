@@ -10,7 +10,7 @@ use protos::{BlockNumber, ConsenterId};
 use raft::eraftpb::{ConfState, Entry, EntryType, Message, MessageType, Snapshot};
 
 use super::node::window::block_number;
-use crate::transport::{MessageKind, VectoredMessage};
+use crate::transport::{ForwardKey, MessageKind, VectoredMessage};
 use crate::wal::Checkpoint;
 
 mod check;
@@ -61,6 +61,41 @@ const PLAIN_MESSAGE_BYTES_MAX: usize = 128;
 
 pub(super) fn declares_unattended(message: &[u8]) -> bool {
     message.len() <= PLAIN_MESSAGE_BYTES_MAX && protos::limits::contents(message, 101).next().is_some()
+}
+
+/// A `raftpb.Message` without a type, with which a holder confirms the recipient's envelopes up to a key. Fabric may have
+/// replaced the recipient. It ignores this type, but halts on a message that is addressed to another id.
+#[derive(prost::Message)]
+struct Confirmation {
+    #[prost(uint64, tag = "2")]
+    to: u64,
+    #[prost(uint64, tag = "3")]
+    from: u64,
+    #[prost(uint64, tag = "103")]
+    incarnation: u64,
+    #[prost(uint64, tag = "104")]
+    number: u64,
+}
+
+pub(super) fn confirmation(from: ConsenterId, to: ConsenterId, through: ForwardKey) -> VectoredMessage {
+    let message = Confirmation {
+        to: to.0,
+        from: from.0,
+        incarnation: through.incarnation,
+        number: through.number,
+    };
+    VectoredMessage {
+        payload: vec![message.encode_to_vec().into()],
+        metadata: Bytes::new(),
+    }
+}
+
+pub(super) fn read_confirmation(message: &[u8]) -> Option<ForwardKey> {
+    let short = (message.len() <= PLAIN_MESSAGE_BYTES_MAX).then_some(message)?;
+    let Confirmation {
+        incarnation, number, ..
+    } = Confirmation::decode(short).ok()?;
+    (number > 0).then_some(ForwardKey { incarnation, number })
 }
 
 /// Whether `message` is an append with neither entries nor cluster metadata.

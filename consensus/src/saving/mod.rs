@@ -1,7 +1,7 @@
 //! Makes accepted envelopes durable before they are in a block, for solo, Raft and BFT (ADR 023).
 //!
 //! ```text
-//! core ── unordered envelopes ──> Saver ── Save ──> log ── synced ──> SUCCESS
+//! core ── unordered envelopes ──> Saver ── Save ──> log ── synced, and held by another member ──> SUCCESS
 //!   ^                                                │
 //!   └───────── the envelopes in no block ── restore ─┘ at the next start
 //! ```
@@ -30,6 +30,8 @@ pub use restore::{content, restore};
 /// A chain refuses envelopes while a save has been open for this long, so that clients move to another node. The
 /// envelopes that wait for the save then have an unknown outcome.
 pub(crate) const SAVE_TIMEOUT: Duration = Duration::from_secs(2);
+/// Clients get an unknown outcome once saved envelopes have had neither a holder nor a block for this long.
+pub(crate) const HOLD_TIMEOUT: Duration = Duration::from_mins(1);
 /// One old envelope keeps all later saves in the log. They are replaced once they exceed twice the size of the pending
 /// envelopes by this much.
 const SURPLUS_BYTES_MAX: usize = 16 << 20;
@@ -45,15 +47,11 @@ pub trait Unordered {
     /// Returns the envelopes to keep. They include each submission with [`needs_save`](crate::Submission::needs_save) that
     /// has no outcome and is in no committed block. An envelope that is new to this list has a higher id than all before.
     fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>>;
-}
 
-#[derive(Debug, PartialEq, Eq)]
-#[must_use]
-pub enum SaveAction {
-    /// Write this to the log, and call [`Saver::written`] once it is durable.
-    Write(Box<Save>),
-    /// The submissions up to this ticket are durable without another write.
-    Acknowledge(TicketId),
+    /// Returns the ticket up to which a save is all that the submissions lack for their SUCCESS.
+    fn held_through(&self) -> TicketId {
+        TicketId(u64::MAX)
+    }
 }
 
 /// Decides when to save, and what. At most one save is open, so the envelopes that arrive meanwhile share the next one.
@@ -68,6 +66,11 @@ pub struct Saver {
     awaited: Option<TicketId>,
     has_ticked: bool,
     open: Option<OpenSave>,
+    /// The submissions up to these tickets are durable, and were acknowledged.
+    durable: TicketId,
+    acknowledged: TicketId,
+    /// How long the oldest durable submission has waited for its acknowledgement.
+    unheld_for: Duration,
 }
 
 #[derive(Debug)]
@@ -79,7 +82,7 @@ struct NeededSave {
 
 #[derive(Debug)]
 struct OpenSave {
-    through: Option<TicketId>,
+    through: TicketId,
     /// `None` until the first tick, which may come immediately after the start.
     age: Option<Duration>,
 }
@@ -94,6 +97,9 @@ impl Saver {
             awaited: None,
             has_ticked: false,
             open: None,
+            durable: TicketId(0),
+            acknowledged: TicketId(0),
+            unheld_for: Duration::ZERO,
         }
     }
 
@@ -104,6 +110,9 @@ impl Saver {
 
     pub fn tick(&mut self, interval: Duration) {
         self.has_ticked = true;
+        if self.acknowledged < self.durable {
+            self.unheld_for += interval;
+        }
         if let Some(open) = &mut self.open {
             open.age = Some(open.age.map_or(Duration::ZERO, |age| age + interval));
         }
@@ -114,6 +123,15 @@ impl Saver {
         self.open
             .as_ref()
             .is_some_and(|open| open.age >= Some(SAVE_TIMEOUT))
+    }
+
+    /// Returns true once per [`HOLD_TIMEOUT`] in which no durable submission could be acknowledged.
+    pub(crate) fn take_hold_timeout(&mut self) -> bool {
+        let is_late = self.unheld_for >= HOLD_TIMEOUT;
+        if is_late {
+            self.unheld_for = Duration::ZERO;
+        }
+        is_late
     }
 
     pub fn is_writing(&self) -> bool {
@@ -129,28 +147,48 @@ impl Saver {
         is_empty && self.awaited.is_none() && self.open.is_none()
     }
 
-    /// Starts a save if a client waits and the channel has no other write open, and otherwise once per tick. On a busy
-    /// disk, most envelopes thus reach a block first, and are not written a further time.
-    pub fn poll(&mut self, is_disk_idle: bool, core: &impl Unordered) -> Option<SaveAction> {
-        let is_due = self.has_ticked || (is_disk_idle && self.awaited.is_some());
+    /// Whether a client's envelope would be saved now: while the channel has no other write open, and otherwise once per
+    /// tick. On a busy disk, most envelopes thus reach a block first, and are not written a further time.
+    pub fn is_ready(&self, is_disk_idle: bool) -> bool {
+        self.open.is_none() && (self.has_ticked || is_disk_idle)
+    }
+
+    /// Returns a save if one is due. Write it to the log, and call [`written`](Self::written) once it is durable.
+    #[must_use]
+    pub fn poll(&mut self, is_disk_idle: bool, core: &impl Unordered) -> Option<Box<Save>> {
+        let is_due = self.is_ready(is_disk_idle) && (self.has_ticked || self.awaited.is_some());
         if is_due { self.save(core) } else { None }
     }
 
     /// Starts a save now, unless one is open or the log is up to date.
-    pub fn save(&mut self, core: &impl Unordered) -> Option<SaveAction> {
+    #[must_use]
+    pub fn save(&mut self, core: &impl Unordered) -> Option<Box<Save>> {
         let searched = core.searched().filter(|_| self.open.is_none())?;
         self.has_ticked = false;
-        let through = self.awaited.take();
+        let through = self.awaited.take().unwrap_or(self.durable);
         let Some(save) = self.next_save(searched, core) else {
-            return through.map(SaveAction::Acknowledge);
+            self.durable = through;
+            return None;
         };
         self.open = Some(OpenSave { through, age: None });
-        Some(SaveAction::Write(Box::new(save)))
+        Some(Box::new(save))
     }
 
-    /// Ends the open save. Returns the ticket up to which the submissions are durable.
-    pub fn written(&mut self) -> Option<TicketId> {
-        self.open.take()?.through
+    /// Ends the open save.
+    pub fn written(&mut self) {
+        if let Some(open) = self.open.take() {
+            self.durable = open.through;
+        }
+    }
+
+    /// Returns the ticket up to which the submissions may get SUCCESS, if it has advanced.
+    #[must_use]
+    pub fn acknowledge(&mut self, core: &impl Unordered) -> Option<TicketId> {
+        let through = (self.acknowledged < self.durable).then(|| self.durable.min(core.held_through()))?;
+        (through > self.acknowledged).then(|| {
+            (self.acknowledged, self.unheld_for) = (through, Duration::ZERO);
+            through
+        })
     }
 
     fn next_save(&mut self, searched: BlockNumber, core: &impl Unordered) -> Option<Save> {

@@ -14,6 +14,8 @@ struct Core {
     tip: u64,
     pending: Vec<(u64, Submission)>,
     has_failed: bool,
+    /// The first ticket without a holder.
+    unheld: Option<u64>,
 }
 
 impl Core {
@@ -42,13 +44,14 @@ impl Unordered for Core {
     fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
         self.pending.iter().map(|(id, one)| SavedEnvelope::new(*id, one))
     }
+
+    fn held_through(&self) -> TicketId {
+        TicketId(self.unheld.map_or(u64::MAX, |ticket| ticket - 1))
+    }
 }
 
-fn written(action: Option<SaveAction>) -> Save {
-    match action {
-        Some(SaveAction::Write(save)) => *save,
-        other => panic!("expected a write, got {other:?}"),
-    }
+fn written(save: Option<Box<Save>>) -> Save {
+    *save.expect("a write")
 }
 
 #[test]
@@ -58,7 +61,8 @@ fn busy_disk_delays_a_save_until_the_next_tick() {
     assert_eq!(saver.poll(false, &core), None);
     saver.tick(TICK);
     assert_eq!(written(saver.poll(false, &core)).added.len(), 1);
-    assert_eq!(saver.written(), Some(TicketId(1)));
+    saver.written();
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(1)));
 }
 
 #[test]
@@ -69,16 +73,33 @@ fn open_save_does_not_cover_later_submissions() {
     let core = Core::with(&["a", "b", "c"]);
     saver.submitted(TicketId(3));
     assert_eq!(saver.poll(true, &core), None);
-    assert_eq!(saver.written(), Some(TicketId(1)));
+    saver.written();
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(1)));
     let save = written(saver.poll(true, &core));
     assert_eq!((save.extends, save.added.len()), (1, 2));
-    assert_eq!(saver.written(), Some(TicketId(3)));
+    saver.written();
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(3)));
     // A second client waits for a request that is already saved.
     saver.submitted(TicketId(4));
-    assert_eq!(
-        saver.poll(true, &core),
-        Some(SaveAction::Acknowledge(TicketId(4)))
-    );
+    assert_eq!(saver.poll(true, &core), None);
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(4)));
+}
+
+#[test]
+fn acknowledgement_needs_the_save_and_a_holder() {
+    let (mut saver, mut core) = (Saver::new(&SavedEnvelopes::default()), Core::with(&["a", "b"]));
+    saver.submitted(TicketId(2));
+    core.unheld = Some(2);
+    written(saver.poll(true, &core));
+    assert_eq!(saver.acknowledge(&core), None);
+    saver.written();
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(1)));
+    assert!(!saver.take_hold_timeout());
+    saver.tick(HOLD_TIMEOUT);
+    assert!(saver.take_hold_timeout() && !saver.take_hold_timeout());
+    assert_eq!(saver.acknowledge(&core), None);
+    core.unheld = None;
+    assert_eq!(saver.acknowledge(&core), Some(TicketId(2)));
 }
 
 #[test]
@@ -158,7 +179,7 @@ proptest! {
                 core.pending.remove(removed.index(core.pending.len()));
                 core.tip += 1;
             }
-            if let Some(SaveAction::Write(save)) = saver.save(&core) {
+            if let Some(save) = saver.save(&core) {
                 log.drain(..log.len() - usize::try_from(save.extends).unwrap());
                 log.push(save);
                 saver.written();

@@ -138,7 +138,7 @@ impl Driver {
             self.shared.is_save_overdue.store(false, Ordering::Relaxed);
             self.saves = None;
         } else if let Some(saves) = &mut self.saves {
-            saves.finish(&mut self.backlog.open);
+            saves.finish();
         }
     }
 

@@ -12,7 +12,7 @@ use tracing::span::{Attributes, Id, Record};
 use tracing::{Event, Metadata, Subscriber};
 
 use crate::chain::{Submission, SubmissionKind};
-use crate::saving::{SaveAction, Saver, Unordered};
+use crate::saving::{Saver, Unordered};
 use crate::wal::{LogWrite, Save, SavedEnvelope, SavedEnvelopes};
 
 pub(crate) mod chains;
@@ -59,7 +59,7 @@ pub(crate) fn accepted(submission: Submission) -> Submission {
 
 /// Brings `log` up to date with `core`, as a save that is synced immediately.
 pub(crate) fn save(saver: &mut Saver, core: &impl Unordered, log: &mut SavedEnvelopes) {
-    if let Some(SaveAction::Write(write)) = saver.save(core) {
+    if let Some(write) = saver.save(core) {
         log.apply(&write);
         saver.written();
     }

@@ -119,6 +119,9 @@ pub struct Consensus {
     /// Whether the leader of a Raft channel runs Fabric; omitted if it does not.
     #[serde(rename = "isLedByFabric", default, skip_serializing_if = "std::ops::Not::not")]
     pub is_led_by_fabric: bool,
+    /// Whether a Raft member's SUCCESS rests on its own disk alone; omitted if another member holds its envelopes.
+    #[serde(rename = "lacksHolder", default, skip_serializing_if = "std::ops::Not::not")]
+    pub lacks_holder: bool,
     /// The members that speak an unsupported version of the protocol; omitted if there are none.
     #[serde(default, skip_serializing_if = "Vec::is_empty")]
     pub incompatible: Vec<IncompatibleMember>,

@@ -176,6 +176,7 @@ impl Chain for FakeChain {
                 leader: None,
                 active: Vec::new(),
                 is_led_by_fabric: false,
+                lacks_holder: false,
                 incompatible: Vec::new(),
                 answering: None,
                 trouble: Some("nobody leads".to_owned()),

@@ -331,6 +331,7 @@ mod tests {
             leader: Some(ConsenterId(2)),
             active: Vec::new(),
             is_led_by_fabric: false,
+            lacks_holder: false,
             incompatible: Vec::new(),
             answering: None,
             trouble: None,

@@ -23,6 +23,8 @@ pub enum Bug {
     SavedForwardedAgain,
     /// Raft: all runs of a node share one incarnation, so leaders mistake new envelopes for duplicates.
     ConstantIncarnation,
+    /// Raft: the leader asks no follower to hold its envelopes, and a save alone gives SUCCESS, as in 0.8.0.
+    NoHolder,
     /// Raft: a node ignores the acknowledgement level that a client requests.
     LevelIgnored,
     /// BFT: accepted proposals are not written to the log.

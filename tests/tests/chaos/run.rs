@@ -164,6 +164,9 @@ impl Run {
             procedure,
             Some(Procedure::Add(_) | Procedure::Remove(_))
         ));
+        // Only then does another member hold all that the wiped node has acknowledged.
+        let has_holders = round.faults.len() == 1 && !self.operator.is_bft && outdated.is_empty();
+        self.is_busy.store(has_holders, Ordering::Relaxed);
         let (begin, finished) = (Notify::new(), Cell::new(false));
         let inject = async {
             let mut faults = round.faults.iter().peekable();
@@ -172,7 +175,7 @@ impl Run {
                 let elapsed = started.elapsed();
                 while let Some((_, fault)) = faults.next_if(|(offset, _)| *offset <= elapsed) {
                     self.testbed.inject(fault);
-                    if fault.kind == Kind::Wipe {
+                    if fault.kind == Kind::Wipe && !has_holders {
                         let now = self.recorder.now();
                         self.recorder.history().lost_disks.push((fault.node, now));
                     }

@@ -22,6 +22,8 @@ enum Subject {
     Addition,
     /// A member's disk is wiped.
     Wipe,
+    /// A disk is wiped under load without any other fault, so Raft may lose nothing.
+    Loss,
     /// Maintenance mode is switched on and off.
     Maintenance,
     /// A member is removed.
@@ -31,7 +33,8 @@ enum Subject {
 }
 
 /// The rounds repeat these subjects.
-const SUBJECTS: [Subject; 5] = [
+const SUBJECTS: [Subject; 6] = [
+    Subject::Loss,
     Subject::Addition,
     Subject::Wipe,
     Subject::Maintenance,
@@ -104,6 +107,13 @@ impl Schedule {
                 self.round(Procedure::Add(spare))
             }
             Subject::Wipe => self.round(Procedure::Rebuild(member)),
+            Subject::Loss => {
+                let (offset, wipe) = self.fault(Kind::Wipe, member);
+                Round {
+                    faults: vec![(offset, wipe)],
+                    procedure: Some((offset, Procedure::Rebuild(member))),
+                }
+            }
             Subject::Maintenance => self.round(Procedure::Maintain),
             Subject::Removal => {
                 self.members.retain(|node| *node != member);

@@ -117,8 +117,7 @@ async fn stop_leader(nodes: usize) {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// At level `accepted`, a follower guarantees that the envelope is ordered. The leader is paused first, so the
-/// envelopes forwarded to it are lost when it is killed.
+/// The leader is paused first, so the envelopes forwarded to it are lost when it is killed. The next leader confirms them.
 pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
     const ENVELOPES: usize = 50;
     let mut cluster = Cluster::start(&ClusterSpec::with_members(3)).await;
@@ -127,8 +126,7 @@ pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
     let leader = cluster.leader().await;
     let follower = (leader + 1) % 3;
     cluster.members[leader].node.pause();
-    let mut accepted = 0;
-    for _ in 0..ENVELOPES {
+    let submit = async |_| {
         let envelope = cluster
             .signer()
             .transaction(Bytes::from_static(b"promised"))
@@ -138,17 +136,16 @@ pub(crate) async fn forwarded_envelopes_are_ordered_once_after_leader_crash() {
             .submit_at(follower, Acknowledge::Accepted, envelope.clone())
             .await
         {
-            Ok(()) => {
-                oracle.acknowledged(&envelope);
-                accepted += 1;
-            }
+            Ok(()) => oracle.acknowledged(&envelope),
             Err(SubmitError::Refused(status, _)) if status == Status::ServiceUnavailable as i32 => {}
             Err(other) => panic!("neither accepted nor refused: {other:?}"),
         }
-    }
+    };
+    let before = oracle.counts().acknowledged;
+    futures::future::join_all((0..ENVELOPES).map(submit)).await;
     assert!(
-        accepted > 0,
-        "the follower accepted nothing while it still had a leader"
+        oracle.counts().acknowledged > before,
+        "the follower accepted nothing"
     );
     cluster.members[leader].node.kill();
     cluster.leader_other_than(leader).await;

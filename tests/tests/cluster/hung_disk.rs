@@ -6,6 +6,7 @@ use std::path::PathBuf;
 use std::process::Command;
 use std::time::Duration;
 
+use client::genesis::ConsensusKind;
 use sdk::broadcast::Acknowledge;
 use tests::fixture::cluster::check::{TIMEOUT, oracle};
 use tests::fixture::cluster::member::Member;
@@ -98,8 +99,8 @@ pub(crate) async fn bft_leader_with_hung_log_is_not_ready() {
     leader_is_replaced_and_recovers(ClusterSpec::bft(4), Member::wal_folder, "Consensus.WALDir").await;
 }
 
-/// The node cannot commit, because the others are paused. Its SUCCESS must therefore wait for its own sync, and then
-/// outlast a crash of all nodes.
+/// The node cannot commit: a Raft member applies only entries in its own log, and the other BFT members are paused. Its
+/// SUCCESS must therefore wait for its own sync, and then outlast a crash of all nodes.
 async fn success_follows_the_sync(spec: ClusterSpec) {
     /// Far longer than a response from memory takes, and far shorter than the node waits for its disk.
     const WATCHED: Duration = Duration::from_millis(300);
@@ -107,7 +108,10 @@ async fn success_follows_the_sync(spec: ClusterSpec) {
     let all = cluster.all();
     cluster.orders(&all, &oracle).await;
     let node = (cluster.leader().await + 1) % spec.members;
-    for other in all.iter().filter(|other| **other != node) {
+    for other in all
+        .iter()
+        .filter(|other| **other != node && spec.consensus == ConsensusKind::Bft)
+    {
         cluster.members[*other].node.pause();
     }
     let folder = cluster.members[node]

@@ -66,7 +66,7 @@ impl Leaving {
         }
     }
 
-    /// Kills the other nodes, and returns envelopes that the node has then acknowledged. The oracle does not require them yet.
+    /// Kills the other nodes, and returns envelopes that the node has then saved. The oracle does not require them yet.
     async fn strand(&mut self, kind: HeaderType) -> Vec<Bytes> {
         let signer = self.cluster.signer();
         let mut nonces: Vec<Nonce> = (0..STRANDED).map(|_| rand::random()).collect();
@@ -85,10 +85,7 @@ impl Leaving {
         }
         for envelope in &envelopes {
             self.oracle.sent(envelope);
-            let accepted = self
-                .cluster
-                .submit_at(self.node, Acknowledge::Accepted, envelope.clone());
-            assert_eq!(accepted.await, Ok(()));
+            self.cluster.strand(self.node, envelope.clone()).await;
         }
         assert_eq!(self.saved().await, STRANDED);
         envelopes
@@ -220,10 +217,7 @@ pub(crate) async fn removed_node_hands_over_a_config_update() {
     for other in &leaving.others {
         cluster.members[*other].node.kill();
     }
-    assert_eq!(
-        cluster.submit_at(node, Acknowledge::Accepted, update).await,
-        Ok(())
-    );
+    cluster.strand(node, update).await;
     cluster.members[node].node.kill();
     cluster.launch(&leaving.others);
     cluster.remove(through, node).await;
@@ -247,8 +241,7 @@ pub(crate) async fn removed_node_keeps_a_config_update_through_maintenance() {
     for other in &leaving.others {
         cluster.members[*other].node.kill();
     }
-    let accepted = cluster.submit_at(node, Acknowledge::Accepted, update.bytes);
-    assert_eq!(accepted.await, Ok(()));
+    cluster.strand(node, update.bytes).await;
     cluster.members[node].node.kill();
     cluster.launch(&leaving.others);
     cluster.remove(through, node).await;

@@ -25,6 +25,7 @@
 //! | `proofs` | offline proofs across config changes, new keys, a migration and pruning |
 //! | `pruned` | pruning, with and without archives |
 //! | `corrupt_log` | corrupt Raft logs |
+//! | `holders` | acknowledged envelopes whose Raft node is lost or upgraded |
 //! | `random_damage` | random corruption of a member's files |
 //! | `administrator` | separate organisations, one of which submits generated updates of its own groups |
 //! | `bft` | four members, one of which is crashed, slow or Byzantine |
@@ -52,8 +53,8 @@
 //! | `idempotent` | resent envelopes during pauses, partitions, restarts and pruning |
 //! | `sdk` | an application written with the crate `sdk`, on nodes that are killed |
 //!
-//! Three groups of cases run only with `-- --ignored GROUP::`. The cases of `long` take minutes each. The group `mixed`
-//! needs Fabric's orderer or another release in `ORDAIN_OTHER`, and `fabric_only` needs Fabric's orderer there.
+//! Four groups of cases run only with `-- --ignored GROUP::`. The cases of `long` take minutes each. The group `mixed`
+//! needs Fabric's orderer or another release in `ORDAIN_OTHER`, `fabric_only` needs Fabric's orderer there, and `upgrade` the previous release.
 //! Network partitions and throttled network devices are tested in the `root` suite.
 
 mod administrator;
@@ -74,6 +75,7 @@ mod failing_disk;
 mod failover;
 mod faults;
 mod followers;
+mod holders;
 mod hung_disk;
 mod idempotent;
 mod leaving;
@@ -144,6 +146,8 @@ fn main() -> ExitCode {
         bft_handover::slow_fabric_member_decides_before_its_view_ends,
     ];
     let fabric_only = fabric_only.map(|case| case.in_group("fabric_only"));
+    let upgrade = cases![holders::rolling_upgrade_under_load_loses_and_repeats_nothing];
+    let upgrade = upgrade.map(|case| case.in_group("upgrade"));
     let long = cases![
         behind::a_late_joiner_10_000_blocks_behind_catches_up,
         bft::a_bft_member_10_000_blocks_behind_catches_up,
@@ -204,6 +208,10 @@ fn main() -> ExitCode {
         followers::former_consenter_stays_unavailable_after_restart_and_replacement,
         followers::doctor_advises_activating_a_key_that_the_config_lists,
         followers::published_follower_that_never_voted_keeps_fabrics_response,
+        holders::envelopes_of_a_killed_leader_are_ordered_once_without_it,
+        holders::envelopes_of_a_frozen_leader_are_ordered_once_without_it,
+        holders::owner_that_returns_after_a_maintenance_orders_its_saves,
+        holders::removed_owner_keeps_its_channel_while_it_has_saves,
         leaving::raft_follower_removed_under_load_loses_nothing,
         leaving::raft_leader_removed_under_load_loses_nothing,
         leaving::bft_follower_removed_under_load_loses_nothing,
@@ -365,5 +373,5 @@ fn main() -> ExitCode {
         idempotent::copy_older_than_the_unpruned_blocks_is_not_ordered,
         sdk::submissions_are_ordered_and_read_once_despite_killed_nodes,
     ];
-    suite.run(&[&long[..], &cases, &mixed, &fabric_only].concat())
+    suite.run(&[&long[..], &cases, &mixed, &fabric_only, &upgrade].concat())
 }

@@ -57,22 +57,29 @@ async fn start_with_fetching_member(mut spec: ClusterSpec) -> (Cluster, usize) {
     (cluster, leader)
 }
 
-async fn assert_inactive_but_accepting(cluster: &Cluster, fetching: usize) {
+/// A Raft member refuses envelopes, because no other member would hold them.
+async fn assert_inactive(cluster: &Cluster, fetching: usize) {
     for node in cluster.all().into_iter().rev() {
         let lacks_one = |info: &ChannelInfo| active_count(info) == fetching;
         cluster.until_info(node, "an inactive member", lacks_one).await;
     }
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
-    assert_eq!(
-        cluster.submit_at(fetching, Acknowledge::Accepted, envelope).await,
-        Ok(())
-    );
+    let response = cluster.submit_at(fetching, Acknowledge::Accepted, envelope).await;
+    if cluster.spec().consensus == client::genesis::ConsensusKind::Bft {
+        assert_eq!(response, Ok(()));
+    } else {
+        let text = response.expect_err("a refusal").unavailable();
+        assert!(
+            text.contains("fetching blocks") && !text.contains("outcome unknown"),
+            "{text}"
+        );
+    }
 }
 
 pub(crate) async fn raft_member_that_cannot_fetch_does_not_count_for_a_removal() {
     let (cluster, leader) =
         start_with_fetching_member(ClusterSpec::with_members(3).with_stable_leader()).await;
-    assert_inactive_but_accepting(&cluster, 2).await;
+    assert_inactive(&cluster, 2).await;
     let removal = cluster.removal(leader, 1 - leader).await;
     let response = cluster.submit(leader, removal).await;
     let is_refused = matches!(&response, Err(SubmitError::Refused(_, text)) if text.contains(ACTIVE_OUT_OF));
@@ -82,5 +89,5 @@ pub(crate) async fn raft_member_that_cannot_fetch_does_not_count_for_a_removal()
 
 pub(crate) async fn bft_member_that_cannot_fetch_is_not_active() {
     let (cluster, _) = start_with_fetching_member(ClusterSpec::bft(4)).await;
-    assert_inactive_but_accepting(&cluster, 3).await;
+    assert_inactive(&cluster, 3).await;
 }

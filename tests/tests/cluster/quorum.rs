@@ -16,7 +16,8 @@ const SLACK: Duration = Duration::from_secs(4);
 const NO_LEADER: &str = "no Raft leader";
 
 pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
-    let spec = ClusterSpec::with_members(3).with_stable_leader();
+    let mut spec = ClusterSpec::with_members(3);
+    spec.options.election_tick = 30;
     let mut cluster = Cluster::start(&spec).await;
     let (all, oracle) = (cluster.all(), oracle());
     cluster.orders(&all, &oracle).await;
@@ -25,12 +26,16 @@ pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     for node in [first, second] {
         cluster.members[node].node.kill();
     }
-    // The loss is not detected yet, so the wait is bounded by the election timeout.
-    assert_refused(&cluster, leader, &oracle, spec.election_timeout()).await;
+    // The loss is not detected yet, which takes up to two election timeouts.
+    let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
+    oracle.sent(&envelope);
+    let response = cluster.submit_at(leader, Acknowledge::Accepted, envelope).await;
+    let text = response.expect_err("no member holds the envelope").unavailable();
+    assert!(text.contains(NO_LEADER), "{text}");
     let text = "stepped down to follower since quorum is not active";
     cluster.members[leader].node.wait_for(text, TIMEOUT);
     // The loss has now been detected.
-    assert_refused(&cluster, leader, &oracle, Duration::ZERO).await;
+    assert_refused(&cluster, leader, &oracle).await;
     assert_reported(&cluster, leader);
     assert_delivers(&cluster, leader).await;
     cluster.assert_stale_reads(leader);
@@ -41,9 +46,8 @@ pub(crate) async fn quorum_loss_is_reported_and_recovery_is_automatic() {
     cluster.assert_converged(&all, &oracle).await;
 }
 
-/// Asserts a `SERVICE_UNAVAILABLE` response with the reason within `timeout`. A leader that has not yet detected the
-/// quorum loss may still accept the envelope, and must then order it later.
-async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, timeout: Duration) {
+/// Asserts an immediate `SERVICE_UNAVAILABLE` response with the reason.
+async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle) {
     let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
     oracle.sent(&envelope);
     let started_at = Instant::now();
@@ -51,18 +55,10 @@ async fn assert_refused(cluster: &Cluster, node: usize, oracle: &Oracle, timeout
         .submit_at(node, Acknowledge::Accepted, envelope.clone())
         .await;
     let elapsed = started_at.elapsed();
-    match response {
-        Ok(()) => {
-            assert!(!timeout.is_zero(), "accepted without a majority");
-            oracle.acknowledged(&envelope);
-        }
-        Err(error) => {
-            let text = error.unavailable();
-            assert!(text.contains(NO_LEADER), "{text}");
-            oracle.refused(&envelope, &text);
-        }
-    }
-    assert!(elapsed < timeout + SLACK, "the response took {elapsed:?}");
+    let text = response.expect_err("accepted without a majority").unavailable();
+    assert!(text.contains(NO_LEADER), "{text}");
+    oracle.refused(&envelope, &text);
+    assert!(elapsed < SLACK, "the response took {elapsed:?}");
 }
 
 /// Asserts that `ordain channel info` reports the problem.

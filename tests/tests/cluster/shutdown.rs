@@ -43,6 +43,18 @@ async fn put_in_flight(cluster: &Cluster, node: usize, oracle: &Oracle) -> usize
     taken
 }
 
+const STRANDED: usize = 3;
+
+/// Gives envelopes to a leader that has not noticed yet that it is alone.
+async fn strand(cluster: &Cluster, leader: usize, oracle: &Oracle) {
+    for _ in 0..STRANDED {
+        let envelope = cluster.signer().transaction(Bytes::from_static(b"x")).bytes;
+        oracle.sent(&envelope);
+        oracle.acknowledged(&envelope);
+        cluster.strand(leader, envelope).await;
+    }
+}
+
 /// Sends SIGTERM to `node`, and checks its shutdown log and that it exits with status 0.
 fn ends_in_time(cluster: &mut Cluster, node: usize) {
     let started_at = Instant::now();
@@ -80,10 +92,9 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
         cluster.members[node].node.kill();
     }
     // The node still considers itself the leader, but cannot order these envelopes.
-    let taken = put_in_flight(&cluster, leader, &oracle).await;
-    assert!(taken > 0);
+    strand(&cluster, leader, &oracle).await;
     ends_in_time(&mut cluster, leader);
-    let kept = format!("{taken} accepted envelopes are not in a block yet: they were saved");
+    let kept = format!("{STRANDED} accepted envelopes are not in a block yet: they were saved");
     let log = cluster.members[leader].node.stderr();
     assert!(log.contains(&kept), "{log}");
     for node in cluster.all() {
@@ -91,7 +102,7 @@ pub(crate) async fn shutdown_without_quorum_is_bounded_and_keeps_accepted_envelo
     }
     cluster.orders(&cluster.all(), &oracle).await;
     let log = cluster.members[leader].node.stderr();
-    let resuming = format!("Resuming with {taken} envelopes that were accepted before the last shutdown");
+    let resuming = format!("Resuming with {STRANDED} envelopes that were accepted before the last shutdown");
     assert!(log.contains(&resuming), "{log}");
     cluster.assert_converged(&cluster.all(), &oracle).await;
 }
@@ -103,7 +114,7 @@ pub(crate) async fn second_signal_stops_the_node_immediately() {
     for node in others {
         cluster.members[node].node.pause();
     }
-    put_in_flight(&cluster, leader, &oracle).await;
+    strand(&cluster, leader, &oracle).await;
     cluster.members[leader].node.terminate();
     cluster.members[leader]
         .node

@@ -276,10 +276,7 @@ pub(crate) async fn hand_back_discards_accepted_envelopes_only_on_request() {
     order_block(&cluster, &[0, 1], cluster.channel()).await;
     cluster.members[1].node.pause();
     let envelope = cluster.signer().transaction(Bytes::from_static(b"pending")).bytes;
-    cluster
-        .submit_at(0, Acknowledge::Accepted, envelope)
-        .await
-        .expect("an accepted envelope");
+    cluster.strand(0, envelope).await;
     cluster.stop(&[0]);
     assert_refused(
         &cluster,

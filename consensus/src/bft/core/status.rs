@@ -80,6 +80,7 @@ impl BftCore {
             term: state.running,
             leader: state.is_in_view().then_some(state.leader),
             is_led_by_fabric: false,
+            lacks_holder: false,
             incompatible: self.members.incompatible(),
             answering: (!state.is_in_view()).then_some(active.len()),
             trouble: self.diagnose(active.len()),

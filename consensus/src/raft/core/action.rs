@@ -35,7 +35,7 @@ pub enum Action {
         kind: MessageKind,
         message: VectoredMessage,
     },
-    /// Send an envelope to the leader, as [`MessageKind::Submit`].
+    /// Send an envelope to the leader or to a holder, as [`MessageKind::Submit`].
     Forward {
         to: ConsenterId,
         message: ClusterMessage,

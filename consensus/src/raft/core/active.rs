@@ -302,7 +302,7 @@ impl ActiveList {
     }
 
     /// Whether the leader reports that it receives nothing from `id`.
-    fn omits(&self, id: ConsenterId) -> bool {
+    pub(super) fn omits(&self, id: ConsenterId) -> bool {
         !self.received.active.is_empty() && !self.received.contains(id)
     }
 

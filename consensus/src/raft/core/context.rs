@@ -52,6 +52,14 @@ pub(super) struct StepContext<'a> {
 }
 
 impl StepContext<'_> {
+    /// Returns a context with the same rules, whose actions go to `ignored`.
+    pub(super) fn muted<'b>(&'b self, ignored: &'b mut Vec<Action>) -> StepContext<'b> {
+        StepContext {
+            rules: self.rules,
+            actions: ignored,
+        }
+    }
+
     pub(super) fn push(&mut self, action: Action) {
         self.actions.push(action);
     }

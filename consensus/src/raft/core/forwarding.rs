@@ -132,7 +132,29 @@ impl Forwarder {
         }
     }
 
-    fn sent_now(&self, resends: u32) -> Sent {
+    /// Creates the forwarder of a queue that begins in `term`.
+    pub(super) fn new(term: u64) -> Self {
+        Self {
+            term,
+            ..Self::default()
+        }
+    }
+
+    /// The position after the envelopes that the current leader has been given.
+    pub(super) fn forwarded_end(&self, view: View<'_>) -> Arrival {
+        if self.term == view.node.term() {
+            self.next
+        } else {
+            0
+        }
+    }
+
+    /// Counts the newest envelope as forwarded, because the leader has it from its owner.
+    pub(super) fn skip_newest(&mut self, pending: &PendingQueue) {
+        self.next += u64::from(self.next + 1 == pending.end());
+    }
+
+    pub(super) fn sent_now(&self, resends: u32) -> Sent {
         Sent {
             at: self.clock,
             resends,

@@ -56,7 +56,8 @@ impl Inbound {
         true
     }
 
-    fn highest(&self, from: ConsenterId, incarnation: u64) -> u64 {
+    /// The sender has no pending envelope of this run up to the returned number that has not arrived.
+    pub(super) fn highest(&self, from: ConsenterId, incarnation: u64) -> u64 {
         self.highest.get(&(from, incarnation)).copied().unwrap_or(0)
     }
 }

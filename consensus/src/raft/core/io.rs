@@ -33,6 +33,9 @@ impl RaftCore {
         }
         match message {
             ClusterMessage::Consensus { payload, metadata } => {
+                if let Some(through) = wire::read_confirmation(&payload) {
+                    return self.confirmed(through);
+                }
                 let vote = VoteMetadata::decode(metadata.clone()).unwrap_or_default();
                 let stalled = StalledMetadata::decode(metadata.clone()).unwrap_or_default();
                 let metadata = ClusterMetadata::decode(metadata).unwrap_or_else(|_| {

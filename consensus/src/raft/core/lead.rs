@@ -51,12 +51,13 @@ pub(super) struct QueuedEnvelope {
 
 impl QueuedEnvelope {
     pub(super) fn local(submission: Submission, mark: ForwardMark, position: Arrival) -> Self {
+        let is_held = mark.copy.is_some_and(|copy| copy.source == CopySource::Held);
         Self {
             envelope: submission.envelope,
             kind: submission.kind,
             config_seq: submission.config_seq,
             mark,
-            own: Some(position),
+            own: (!is_held).then_some(position),
             sender: None,
         }
     }
@@ -193,6 +194,17 @@ impl Leadership {
         self.leading
             .as_ref()
             .is_some_and(|leading| !leading.queue.is_empty())
+    }
+
+    /// What this leader has ordered in its term.
+    pub(super) fn ordered(&self) -> Option<&OrderedEnvelopes> {
+        self.leading.as_ref().map(|leading| &leading.ordered)
+    }
+
+    /// The block of the open batch, unless envelopes are still waiting to enter it.
+    pub(super) fn open_block(&self) -> Option<BlockNumber> {
+        let leading = self.leading.as_ref()?;
+        (leading.is_ready && leading.queue.is_empty()).then(|| leading.blocks.last_number().next())
     }
 
     /// True if nothing is queued or uncommitted.
@@ -578,7 +590,7 @@ impl Proposer<'_> {
         if leading.transfer_at.is_none_or(|at| now >= at + interval) && self.node.transferee().is_none() {
             leading.transfer_at = Some(now);
             self.leadership.transfers += 1;
-            let prefers = |id| self.leadership.transfers == 1 && self.software.runs_ordain(id);
+            let prefers = |id| self.leadership.transfers == 1 && self.software.is_preferred_leader(id);
             if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
                 self.node.transfer(to);
             }

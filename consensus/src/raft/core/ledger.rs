@@ -7,6 +7,7 @@ use super::apply::{ApplyItem, OpenWrite, config_facts};
 use super::context::{StepContext, view};
 use super::event::{ActiveConfig, Tip};
 use super::member::Membership;
+use super::pending::PendingQueue;
 use super::voting::VotingStatus;
 use super::{Notice, RaftCore};
 use crate::support::WriteError;
@@ -36,9 +37,9 @@ impl RaftCore {
             self.apply_change(entry, ctx);
         } else if entry.data.is_empty() {
             self.apply.pass(entry.index, entry.term);
-        } else if let Err(error) = self
-            .apply
-            .apply_block(&mut self.members, &mut self.pending, entry, ctx)
+        } else if let Err(error) =
+            self.apply
+                .apply_block(&mut self.members, (&mut self.pending, &mut self.held), entry, ctx)
         {
             self.fail(error, ctx);
         }
@@ -162,6 +163,7 @@ impl RaftCore {
             self.tracker
                 .keep_old_until(self.clock.now + self.clock.election / 2);
             self.pending.recheck_all();
+            self.held.queues().for_each(PendingQueue::recheck_all);
         }
         self.set_peers(ctx);
     }
@@ -240,7 +242,7 @@ impl RaftCore {
     /// these blocks, so the driver reports each block from there on as [`Event::Pulled`](super::Event::Pulled) before
     /// it reports completion.
     pub fn unseen_from(&self) -> Option<BlockNumber> {
-        let has_forwarded = self.pending.has_forwarded();
+        let has_forwarded = self.pending.has_forwarded() || self.held.count() > 0;
         has_forwarded.then(|| BlockNumber(self.apply.seen().0 + 1))
     }
 
@@ -248,10 +250,17 @@ impl RaftCore {
     pub(super) fn match_pulled(&mut self, block: &Block, ctx: &mut StepContext<'_>) {
         let number = BlockNumber(block.header.as_ref().map_or(0, |header| header.number));
         self.pending.give_up_unsearched(view!(self), number, ctx);
+        for queue in self.held.queues() {
+            queue.give_up_unsearched(view!(self), number, ctx);
+        }
         let facts = config_facts(block);
-        let tickets = self
-            .apply
-            .match_block(&mut self.pending, block, number, facts.as_ref(), ctx);
+        let tickets = self.apply.match_block(
+            (&mut self.pending, &mut self.held),
+            block,
+            number,
+            facts.as_ref(),
+            ctx,
+        );
         ctx.resolve(tickets, Ok(number));
     }
 

@@ -15,6 +15,7 @@
 //! |---|---|
 //! | `pending` | envelopes of this node until they are seen in a block |
 //! | `forwarding`, `inbound` | envelopes forwarded to the leader, and their order on arrival |
+//! | `held`, `hold_requests` | envelopes held for other members; the leader's own holder |
 //! | `software`, `release_0_8` | what the peers run; forwarding from and to Ordain 0.8.0 |
 //! | `lead`, `block_queue`, `ordered` | the leader's queue, cutter and proposals, and the keys in its blocks |
 //! | `persist`, `compact` | log writes in flight; checkpoints |
@@ -47,6 +48,8 @@ mod eviction;
 mod failover;
 mod forwarding;
 mod halt;
+mod held;
+mod hold_requests;
 mod inbound;
 mod invariants;
 mod io;
@@ -93,6 +96,8 @@ use eviction::Eviction;
 use failover::Failover;
 use forwarding::Forwarder;
 use halt::HaltProgress;
+use held::HeldEnvelopes;
+use hold_requests::HoldRequests;
 use inbound::Inbound;
 use invariants::{Invariants, ObservedState};
 use lead::{Leadership, Proposer};
@@ -135,6 +140,8 @@ pub struct RaftCore {
     pending: PendingQueue,
     forwarding: Forwarder,
     inbound: Inbound,
+    held: HeldEnvelopes,
+    hold_requests: HoldRequests,
     software: PeerSoftware,
     leadership: Leadership,
     invariants: Invariants,

@@ -22,6 +22,8 @@ use super::eviction::Eviction;
 use super::failover::Failover;
 use super::forwarding::Forwarder;
 use super::halt::HaltProgress;
+use super::held::HeldEnvelopes;
+use super::hold_requests::HoldRequests;
 use super::inbound::Inbound;
 use super::invariants::Invariants;
 use super::lead::Leadership;
@@ -204,6 +206,8 @@ impl RaftCore {
             pending: PendingQueue::new(start.seed, start.incarnation, start.limits.history_requests),
             forwarding: Forwarder::default(),
             inbound: Inbound::default(),
+            held: HeldEnvelopes::default(),
+            hold_requests: HoldRequests::default(),
             software: PeerSoftware::default(),
             leadership: Leadership::default(),
             invariants: Invariants::default(),

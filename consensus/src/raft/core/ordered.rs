@@ -20,8 +20,8 @@ pub(super) const RUNS_MAX: usize = 1 << 16;
 #[derive(Clone, Copy, Debug, PartialEq, Eq, PartialOrd, Ord)]
 pub(super) enum Search {
     Absent,
-    /// The envelope may be in a block that the leader has forgotten.
-    Forgotten,
+    /// The envelope may be in a block that cannot be searched.
+    Unknown,
     Found(BlockNumber),
 }
 
@@ -66,9 +66,7 @@ impl OrderedEnvelopes {
         let mut recent = spans.take_while(|(block, _)| *block >= from.next_number());
         match recent.find(|(_, numbers)| numbers.contains(&key.number)) {
             Some((block, _)) => Search::Found(*block),
-            None if from < self.runs_from || run.is_some_and(|run| from < run.spans_from) => {
-                Search::Forgotten
-            }
+            None if from < self.runs_from || run.is_some_and(|run| from < run.spans_from) => Search::Unknown,
             None => Search::Absent,
         }
     }
@@ -77,7 +75,7 @@ impl OrderedEnvelopes {
     pub(super) fn search_request(&self, request: RequestKey, submitted: Submitted, from: Height) -> Search {
         let search = |index: &RequestIndex| match index.newest_block(request) {
             Some(block) if block >= from.next_number() => Search::Found(block),
-            _ if from < index.first() => Search::Forgotten,
+            _ if from < index.first() => Search::Unknown,
             _ => Search::Absent,
         };
         match submitted {
@@ -162,7 +160,7 @@ mod tests {
         ordered.sweep(Height(5));
         assert_eq!(ordered.runs[&(7, Normal)].spans.capacity(), 0);
         let search = |number, height| ordered.search(key(7, number), Normal, Some(Height(height)));
-        assert_eq!(search(1, 4), Search::Forgotten);
+        assert_eq!(search(1, 4), Search::Unknown);
         assert_eq!([search(1, 5), search(2, 1)], [Search::Absent; 2]);
     }
 
@@ -174,7 +172,7 @@ mod tests {
         assert!(ordered.runs.is_empty());
         assert_eq!(
             ordered.search(key(7, 1), Normal, Some(Height(4))),
-            Search::Forgotten
+            Search::Unknown
         );
         assert_eq!(ordered.search(key(7, 2), Normal, Some(Height(5))), Search::Absent);
     }

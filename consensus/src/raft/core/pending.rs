@@ -1,4 +1,4 @@
-//! `PendingQueue`: accepted envelopes that were not yet seen in a block, in order of arrival.
+//! `PendingQueue`: the envelopes of one owner that were not yet seen in a block, in order of arrival.
 //!
 //! Envelopes are matched with block entries by content. Among identical envelopes, the oldest is matched first. Config
 //! envelopes are matched by the update that they contain, because each leader wraps the update again.
@@ -7,9 +7,11 @@
 
 use std::collections::{BTreeSet, VecDeque};
 use std::hash::BuildHasher;
+use std::ops::Range;
 
 use bytes::Bytes;
 use foldhash::fast::FixedState;
+use protos::wire::common::Block;
 use protos::{BlockNumber, ConfigSeq, Envelope, Height};
 
 use super::Notice;
@@ -22,6 +24,7 @@ use crate::saving::{Exit, Exits};
 use crate::ticket::{TicketError, TicketId};
 use crate::transport::{ClusterMessage, CopySource, ForwardKey, ForwardMark, ForwardedCopy};
 
+mod held;
 mod idempotent;
 mod invariants;
 mod saved;
@@ -148,6 +151,12 @@ pub(super) struct PendingQueue {
     /// Unique for each run of the chain.
     incarnation: u64,
     last_number: u64,
+    /// Another member has confirmed that it holds the envelopes up to this number.
+    confirmed: u64,
+    /// No client waits for the confirmation of an envelope before this position.
+    confirmed_end: Arrival,
+    /// Set if this member holds the queue for another one.
+    held_keys: Option<BTreeSet<ForwardKey>>,
     by_hash: BTreeSet<(u64, Arrival)>,
     /// Envelopes from this position on are not in `by_hash`.
     unindexed_from: Arrival,
@@ -178,6 +187,9 @@ impl PendingQueue {
             restored_end: 0,
             incarnation,
             last_number: 0,
+            confirmed: 0,
+            confirmed_end: 0,
+            held_keys: None,
             by_hash: BTreeSet::new(),
             unindexed_from: 0,
             count: 0,
@@ -236,6 +248,18 @@ impl PendingQueue {
         slots.filter_map(|(position, slot)| Some((position, slot.as_ref()?)))
     }
 
+    pub(super) fn range(
+        &self,
+        positions: Range<Arrival>,
+    ) -> impl Iterator<Item = (Arrival, &PendingEnvelope)> {
+        (positions.start.max(self.first)..positions.end)
+            .filter_map(|position| Some((position, self.get(position)?)))
+    }
+
+    pub(super) fn save_end(&self) -> Arrival {
+        self.save_end
+    }
+
     pub(super) fn ordered_end(&self) -> Arrival {
         self.ordered_end
     }
@@ -249,7 +273,9 @@ impl PendingQueue {
         ForwardedCopy {
             absent_below: Height::of_tip(view.apply.tip().number),
             previous: last.filter(|_| position != self.first),
-            source: if self.is_restored(position) {
+            source: if self.held_keys.is_some() {
+                CopySource::Held
+            } else if self.is_restored(position) {
                 CopySource::Restored
             } else {
                 CopySource::Accepted
@@ -350,6 +376,9 @@ impl PendingQueue {
         if let Some(key) = waiting.request {
             self.by_request.remove(&(key, position));
         }
+        if let Some(keys) = &mut self.held_keys {
+            keys.remove(&waiting.key);
+        }
         self.count -= 1;
         self.bytes -= waiting.envelope.entry().len();
         while self.slots.front().is_some_and(Option::is_none) {
@@ -375,15 +404,35 @@ impl PendingQueue {
         };
     }
 
+    /// Removes the plain envelopes in a block, and returns their tickets. `facts` are those of a config block.
+    pub(super) fn take_block(
+        &mut self,
+        block: &Block,
+        number: BlockNumber,
+        facts: Option<&ConfigFacts>,
+    ) -> Vec<TicketId> {
+        if !self.has_plain() {
+            return Vec::new();
+        }
+        if let Some(facts) = facts {
+            let found = self.take_config(&facts.update, number);
+            return found.and_then(|waiting| waiting.ticket).into_iter().collect();
+        }
+        let entries = block.data.iter().flat_map(|data| &data.data);
+        entries
+            .filter_map(|entry| self.take_normal(entry, number)?.ticket)
+            .collect()
+    }
+
     /// Removes the oldest normal envelope that equals this block entry.
-    pub(super) fn take_normal(&mut self, entry: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
+    fn take_normal(&mut self, entry: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(entry, number, |waiting| {
             waiting.content.update.is_none() && waiting.envelope.entry() == entry
         })
     }
 
     /// Removes the oldest config envelope that contains this update.
-    pub(super) fn take_config(&mut self, update: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
+    fn take_config(&mut self, update: &Bytes, number: BlockNumber) -> Option<PendingEnvelope> {
         self.take(update, number, |waiting| {
             waiting.content.update.as_ref() == Some(update)
         })
@@ -511,7 +560,7 @@ impl PendingQueue {
     }
 
     /// Removes an envelope that cannot be ordered under the applied config. If only maintenance mode rejects it, a copy that
-    /// was forwarded or saved may still be ordered afterwards.
+    /// was forwarded or saved may still be ordered afterwards, and so may a later config update of the same stream.
     pub(super) fn reject(
         &mut self,
         position: Arrival,
@@ -521,9 +570,8 @@ impl PendingQueue {
     ) {
         let rejected = self.get(position).zip(ctx.rules);
         if rejected.is_some_and(|(one, rules)| !one.needs_save && rules.postpones(&one.envelope, one.kind)) {
-            let [forwarded, others] = self.take_tickets(&[position], Self::detach);
-            ctx.unknown(forwarded.into_iter().flatten().collect(), &reason);
-            resolve_dropped(&others, reason, ctx);
+            let ticket = self.detach(position).and_then(|waiting| waiting.ticket);
+            ctx.unknown(ticket.into_iter().collect(), &reason);
         } else if let Some(waiting) = self.release(position, &exit(reason.clone())) {
             resolve_dropped(&[waiting.ticket], reason, ctx);
         }

@@ -6,6 +6,7 @@ use super::context::{StepContext, view};
 use super::event::ActiveConfig;
 use super::{Action, RaftCore};
 use crate::chain::{Ended, Submission};
+use crate::raft::wire::READS_KEYS;
 use crate::support::WriteError;
 use crate::transport::{MessageKind, VectoredMessage};
 use crate::wal::{LogWrite, Loss};
@@ -78,9 +79,9 @@ impl RaftCore {
         if !self.node.leads() || self.node.transferee().is_some() {
             return;
         }
-        // Only Ordain deduplicates forwarded envelopes. A leader that keeps running has no preference, or two members
+        // A leader that keeps running has no preference, or two members
         // with failing disks would pass leadership back and forth.
-        let prefers = |id| self.state == RunState::Halting && self.software.runs_ordain(id);
+        let prefers = |id| self.state == RunState::Halting && self.software.is_preferred_leader(id);
         if let Some(to) = self.tracker.next_offer(view!(self), prefers, ctx) {
             self.node.transfer(to);
         }
@@ -111,11 +112,13 @@ impl RaftCore {
             return None;
         }
         let to = self.tracker.successor(view!(self), |_| false)?;
+        let mut payload = self.node.timeout_now(to).payload;
+        payload.push(Bytes::from_static(READS_KEYS));
         Some(Action::Send {
             to,
             kind: MessageKind::Append,
             message: VectoredMessage {
-                payload: self.node.timeout_now(to).payload,
+                payload,
                 metadata: Bytes::new(),
             },
         })

@@ -1,6 +1,6 @@
-//! What the other members run, which decides how envelopes are forwarded to them (ADR 016).
+//! What the other members run, which decides how envelopes are forwarded to them, and whether they can hold any (ADR 016).
 
-use std::collections::BTreeSet;
+use std::collections::{BTreeMap, BTreeSet};
 
 use protos::ConsenterId;
 
@@ -9,7 +9,7 @@ use crate::raft::wire::{self, Incoming};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Software {
-    /// Orders each key once, whoever sends it.
+    /// Orders each key once, whoever sends it, and holds envelopes.
     Current,
     /// Orders each number of one sender once, and deduplicates idempotent submissions.
     Release080,
@@ -25,12 +25,16 @@ pub(super) struct PeerSoftware {
     /// The newest term whose leader has declared its software. A term has one leader process.
     leader_term: u64,
     leader: Software,
+    /// Whether the last message of each member has declared [`Software::Current`].
+    can_hold: BTreeMap<ConsenterId, bool>,
 }
 
 impl PeerSoftware {
     pub(super) fn note_message(&mut self, incoming: &Incoming, payload: &[u8]) {
+        let is_current = wire::declares_keys(payload);
+        self.can_hold.insert(incoming.sender(), is_current);
         if incoming.is_from_leader() && incoming.term > self.leader_term {
-            if wire::declares_keys(payload) {
+            if is_current {
                 (self.leader_term, self.leader) = (incoming.term, Software::Current);
             } else if wire::declares_deduplication(payload) {
                 (self.leader_term, self.leader) = (incoming.term, Software::Release080);
@@ -48,6 +52,35 @@ impl PeerSoftware {
 
     pub(super) fn runs_ordain(&self, member: ConsenterId) -> bool {
         !self.foreign.contains(&member)
+    }
+
+    /// Another process may have taken the member's address, and Fabric would order an envelope that it is asked to hold.
+    pub(super) fn note_disconnection(&mut self, member: ConsenterId) {
+        self.can_hold.retain(|id, can_hold| *id != member || !*can_hold);
+    }
+
+    pub(super) fn can_hold(&self, member: ConsenterId) -> bool {
+        self.can_hold.get(&member) == Some(&true)
+    }
+
+    pub(super) fn cannot_hold(&self, member: ConsenterId) -> bool {
+        self.can_hold.get(&member) == Some(&false)
+    }
+
+    /// Only Ordain deduplicates forwarded envelopes, and only this release holds them.
+    pub(super) fn is_preferred_leader(&self, member: ConsenterId) -> bool {
+        let is_outdone = self.cannot_hold(member) && self.can_hold.values().any(|can_hold| *can_hold);
+        self.runs_ordain(member) && !is_outdone
+    }
+
+    /// Whether a save alone must suffice for SUCCESS. A member that has not been heard counts as able to hold.
+    pub(super) fn lacks_holder(&self, view: View<'_>) -> bool {
+        let (own, term) = (view.node.id(), view.node.term());
+        if view.node.leader().is_some_and(|leader| leader != own) {
+            return self.leader_term < term || (self.leader_term == term && self.leader != Software::Current);
+        }
+        let mut others = view.members.ids().iter().filter(|id| **id != own);
+        others.all(|id| self.cannot_hold(*id))
     }
 
     /// `leader` must be the leader of the current term.

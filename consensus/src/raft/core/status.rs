@@ -13,6 +13,7 @@ use crate::consenter::Members;
 use crate::driver::backlog_limit::BacklogState;
 use crate::meter::ChainLoad;
 use crate::saving::Unordered;
+use crate::ticket::TicketId;
 use crate::wal::SavedEnvelope;
 
 /// Whether the chain accepts submissions.
@@ -23,7 +24,7 @@ pub enum Intake {
     Paused,
     NoLeader {
         reason: String,
-        /// The quorum is lost or the leader does not hear this member, so waiting is unlikely to help.
+        /// The quorum is lost, or the leader does not count this member, so waiting is unlikely to help.
         known_lost: bool,
     },
 }
@@ -36,6 +37,13 @@ impl Unordered for RaftCore {
     fn unordered(&self) -> impl Iterator<Item = SavedEnvelope<&Envelope>> {
         self.pending.to_save()
     }
+
+    fn held_through(&self) -> TicketId {
+        if self.software.lacks_holder(view!(self)) {
+            return TicketId(u64::MAX);
+        }
+        self.pending.held_through()
+    }
 }
 
 impl RaftCore {
@@ -47,6 +55,7 @@ impl RaftCore {
             term: self.node.term(),
             leader: self.node.leader(),
             is_led_by_fabric: self.is_led_by_fabric(),
+            lacks_holder: self.software.lacks_holder(view!(self)),
             incompatible: Vec::new(),
             active: self.active.members(view!(self), &self.tracker),
             answering: self
@@ -148,6 +157,11 @@ impl RaftCore {
         }
     }
 
+    /// The number of envelopes that this member holds for others.
+    pub fn held(&self) -> usize {
+        self.held.count()
+    }
+
     /// Messages rejected since the start.
     pub fn refused(&self) -> u64 {
         self.refusals.count()
@@ -175,6 +189,13 @@ impl RaftCore {
             return Intake::NoLeader {
                 reason: reason.to_owned(),
                 known_lost: self.active.absence(view!(self)) == Some(Absence::Unheard),
+            };
+        }
+        // A member forwards nothing during a fetch, so no other member would hold its envelopes.
+        if self.apply.is_pulling() && !self.software.lacks_holder(view!(self)) {
+            return Intake::NoLeader {
+                reason: "this node is fetching blocks from other orderers".to_owned(),
+                known_lost: self.active.absence(view!(self)).is_some(),
             };
         }
         if self.accepts() {

@@ -12,6 +12,7 @@ mod eviction;
 mod failover;
 mod forks;
 mod forwarding;
+mod holding;
 mod hung_disk;
 mod idempotent;
 mod invariants;

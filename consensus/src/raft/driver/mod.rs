@@ -34,14 +34,14 @@ use super::core::{Action, Event, Intake, Notice, RaftCore};
 use super::inbox::InboxMessage;
 use super::notices::Notices;
 use super::timing::Timing;
-use crate::chain::{Ended, Submission};
+use crate::chain::{Ended, EnqueueError, Submission};
 use crate::driver::backlog_limit::BacklogState;
 use crate::driver::batch_timer::halt_requested;
 use crate::driver::cluster::{ClusterDriver, DriverIo};
 use crate::driver::shell::SharedState;
 use crate::lifecycle::DriverExit;
 use crate::meter::ChainLoad;
-use crate::ticket::TicketId;
+use crate::ticket::{TicketError, TicketId};
 use crate::transport::{ClusterMessage, ForwardKey, Peer};
 use crate::wal::LogWrite;
 use crate::wal::writer::Progress;
@@ -132,6 +132,22 @@ impl Driver {
         let leader = self.core.status().leader;
         self.is_refused = leader.is_some_and(|leader| self.io.transport.is_refused_by(leader));
         self.query_silent_members();
+        self.release_clients();
+    }
+
+    /// Clients that wait for a holder should try another node once this one is cut off. The core keeps their envelopes.
+    fn release_clients(&self) {
+        if let Intake::NoLeader {
+            reason,
+            known_lost: true,
+        } = self.core.intake()
+        {
+            let reason = EnqueueError::NoLeader { reason }.to_string();
+            self.io
+                .backlog
+                .open
+                .fail_unsaved(&Err(TicketError::Unknown { reason }));
+        }
     }
 
     /// A member that has continued the channel in a forced recovery sends no messages to its former majority.
@@ -326,6 +342,15 @@ impl ClusterDriver for Driver {
     fn submit(&mut self, ticket: TicketId, submission: Submission) {
         self.local_turn = self.local_turn.saturating_sub(1);
         self.step(Event::Submitted { ticket, submission });
+    }
+
+    fn end_batch(&mut self) {
+        let may_save = self.io.saves.saver.is_ready(self.io.is_disk_idle());
+        self.core.exchange_holds(may_save, &mut self.actions);
+        if !self.actions.is_empty() {
+            self.execute_actions();
+            self.step_follow_ups();
+        }
     }
 
     fn publish(&mut self) {

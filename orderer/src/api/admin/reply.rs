@@ -190,6 +190,7 @@ pub(crate) fn consensus_json(consensus: &ConsensusInfo) -> Consensus {
         id: cluster.id.0,
         leader: cluster.leader.map_or(0, |leader| leader.0),
         is_led_by_fabric: cluster.is_led_by_fabric,
+        lacks_holder: cluster.lacks_holder,
         incompatible: incompatible
             .map(|&(id, version)| IncompatibleMember { id: id.0, version })
             .collect(),

@@ -3,6 +3,7 @@
 //! - An outcome `Ok(n)` (level `committed`) means that the envelope is permanently in block n.
 //! - An envelope that is acknowledged at level `accepted` ends up in a block, whatever happens to the process and to
 //!   the node's membership. It may be lost only with the node's disk, or if a BFT leader refuses it for the auto-remove timeout.
+//!   On Raft, it also survives the loss of that disk, unless no member can hold it, or one that has received it stops too.
 //! - Every submission gets an outcome, unless the node stopped first. No simulated config invalidates a client envelope
 //!   permanently. Only at level `committed` may a submission fail because of a maintenance or a long outage, or on Raft
 //!   because a fault of the leader or its links lasts far into the quorum phase.
@@ -14,7 +15,7 @@
 //!
 //! Source: `docs/spec/behaviour.md` §1.5; the two levels in `docs/architecture.md`.
 
-use std::collections::BTreeMap;
+use std::collections::{BTreeMap, BTreeSet};
 
 use bytes::Bytes;
 use consensus::ticket::{Outcome, TicketId};
@@ -34,6 +35,8 @@ pub struct Acknowledged {
     not_ordered: BTreeMap<Bytes, u64>,
     promises: BTreeMap<(Run, TicketId), Promise>,
     carried_over: Vec<Bytes>,
+    /// The envelopes that the current core of each node has received from other members.
+    received: BTreeMap<usize, BTreeSet<Bytes>>,
     /// Whether equal submissions count as one request.
     merges_duplicates: bool,
 }
@@ -50,6 +53,16 @@ struct Promise {
     is_saved: bool,
     /// The node has lacked the block of this submission while it had an identical one.
     may_be_matched_again: bool,
+    holder: Holder,
+}
+
+#[derive(Clone, Copy, Debug, PartialEq, Eq)]
+enum Holder {
+    /// No SUCCESS has promised one.
+    Unpromised,
+    Promised,
+    /// A member that may have held the envelope has stopped.
+    Lost,
 }
 
 #[derive(Clone, Debug, PartialEq, Eq)]
@@ -60,6 +73,8 @@ enum State {
     Saved,
     /// The submission was saved, and the run that restored it has no envelopes left.
     InSomeBlock,
+    /// The submission was saved on a disk that is lost.
+    Orphaned,
     /// The submission may or may not be in a block.
     Open,
     /// The submission is not in any block.
@@ -110,6 +125,7 @@ impl Acknowledged {
             needs_save,
             is_saved: false,
             may_be_matched_again: false,
+            holder: Holder::Unpromised,
         });
     }
 
@@ -118,6 +134,32 @@ impl Acknowledged {
         for (_, promise) in self.promises.range_mut((run, TicketId(0))..=(run, through)) {
             promise.is_saved |= promise.needs_save && promise.state == State::Pending;
         }
+    }
+
+    /// Records that the submissions which [`saved`](Self::saved) is about to acknowledge must survive the loss of their node.
+    pub fn held(&mut self, run: Run, through: TicketId) {
+        for (_, promise) in self.promises.range_mut((run, TicketId(0))..=(run, through)) {
+            if promise.needs_save && !promise.is_saved && promise.holder == Holder::Unpromised {
+                promise.holder = Holder::Promised;
+            }
+        }
+    }
+
+    /// Records that a node has received another member's envelope.
+    pub fn may_hold(&mut self, node: usize, entry: &Bytes) {
+        self.received.entry(node).or_default().insert(entry.clone());
+    }
+
+    /// Returns the envelopes that the other members must order without a node that has stopped.
+    pub fn held_for(&self, node: usize) -> Vec<Bytes> {
+        let promises = self.promises.iter().filter(|((run, _), _)| run.node == node);
+        let held = promises.filter(|(_, one)| one.state == State::Saved && one.holder == Holder::Promised);
+        held.map(|(_, one)| one.identity.clone()).collect()
+    }
+
+    /// Records that a node has sent a copy which its leader cannot match with the others.
+    pub fn may_be_repeated(&mut self, entry: &Bytes) {
+        *self.sent.entry(identity(entry)).or_default() += 1;
     }
 
     pub fn is_saved(&self, run: Run, ticket: TicketId) -> bool {
@@ -148,7 +190,7 @@ impl Acknowledged {
                 ticket.0
             )
         })?;
-        let is_ending = matches!(promise.state, State::Open | State::Saved);
+        let is_ending = matches!(promise.state, State::Open | State::Saved | State::Orphaned);
         if promise.state != State::Pending && !is_ending {
             return Err(format!(
                 "acknowledged: node {node} resolves ticket {} twice",
@@ -202,6 +244,12 @@ impl Acknowledged {
                 promise.state = if is_owed { State::Saved } else { State::Open };
             }
         }
+        let received = self.received.remove(&run.node).unwrap_or_default();
+        for ((owner, _), promise) in &mut self.promises {
+            if owner.node != run.node && received.contains(&promise.identity) {
+                promise.holder = Holder::Lost;
+            }
+        }
     }
 
     /// Records a node's height when it starts or accepts a submission. A node that fetches its lost blocks again cannot
@@ -223,9 +271,9 @@ impl Acknowledged {
         self.change_saved(node, &State::InSomeBlock);
     }
 
-    /// Records a permitted loss of the submissions that the earlier runs of a node have saved.
+    /// Records the loss of the submissions that the earlier runs of a node have saved. Only their holders still owe them.
     pub fn saved_may_be_lost(&mut self, node: usize) {
-        self.change_saved(node, &State::Open);
+        self.change_saved(node, &State::Orphaned);
     }
 
     /// Records that one envelope, which an earlier run of a node has saved, needs no entry of its own.
@@ -372,7 +420,12 @@ impl Acknowledged {
                     }
                 }
                 State::Pending => return Err(format!("{}: accepted, but in no block", subject())),
-                State::Saved | State::InSomeBlock | State::Open | State::Dropped => {}
+                State::Orphaned
+                    if promise.holder == Holder::Promised && !occurrences.contains_key(&promise.identity) =>
+                {
+                    return Err(format!("{}: acknowledged, but lost with one disk", subject()));
+                }
+                State::Saved | State::InSomeBlock | State::Orphaned | State::Open | State::Dropped => {}
             }
         }
         self.check_saved(occurrences)
@@ -530,6 +583,26 @@ mod tests {
         let mut wiped = crashed();
         wiped.saved_may_be_lost(RUN.node);
         assert_eq!(wiped.check(without.iter()), Ok(()));
+    }
+
+    #[test]
+    fn held_submission_must_be_ordered_unless_its_holder_stops_too() {
+        let mut checker = checker(&["a"], &[]);
+        checker.may_hold(2, &"a".into());
+        checker.held(RUN, TicketId(1));
+        checker.saved(RUN, TicketId(1));
+        checker.run_ended(RUN);
+        checker.saved_may_be_lost(RUN.node);
+        checker.run_ended(Run { node: 3, ..RUN });
+        let empty = chain(&[&["genesis"]]);
+        assert!(
+            checker
+                .check(empty.iter())
+                .unwrap_err()
+                .contains("lost with one disk")
+        );
+        checker.run_ended(Run { node: 2, ..RUN });
+        assert_eq!(checker.check(empty.iter()), Ok(()));
     }
 
     #[test]

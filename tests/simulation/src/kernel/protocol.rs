@@ -103,6 +103,14 @@ pub trait Protocol: Sized + 'static {
     ) -> SimResult {
         Ok(())
     }
+    /// Sends the messages that a driver sends after a batch of events. A save starts next if `may_save`.
+    fn end_batch(_world: &mut World<Self>, _run: Run, _may_save: bool) -> SimResult {
+        Ok(())
+    }
+    /// Whether the member's SUCCESS promises that the envelope survives the loss of the member.
+    fn promises_holder(_world: &World<Self>, _run: Run) -> bool {
+        false
+    }
     /// Runs when a node may acknowledge more submissions at level `accepted`.
     fn on_saved(_world: &mut World<Self>, _run: Run) -> SimResult {
         Ok(())

@@ -145,6 +145,7 @@ impl World<Raft> {
     /// Runs the production startup code on the node's ledger and log.
     pub(super) fn load_start(&mut self, run: Run) -> SimResult<Start> {
         let (seed, incarnation) = (self.rng.next_u64(), self.rng.next_u64());
+        self.protocol.owners.insert(incarnation, run.node);
         let settings = StartSettings {
             tick_override: None,
             eviction_suspicion: self.protocol.options.eviction_suspicion,

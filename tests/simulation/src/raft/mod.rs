@@ -93,6 +93,8 @@ pub struct Raft {
     /// again.
     lost_logs: BTreeMap<usize, ConsenterId>,
     requested: Vec<Request>,
+    /// The node of each run of a chain.
+    owners: BTreeMap<u64, usize>,
     /// Since when an interrupted removal has needed `allow-vote`.
     halted_at: Option<Micros>,
     /// When the first node wrote the newest block.
@@ -120,6 +122,7 @@ impl Protocol for Raft {
         Bug::ConstantIncarnation,
         Bug::RemovalNotReported,
         Bug::LevelIgnored,
+        Bug::NoHolder,
         Bug::MaintenanceRejects,
         Bug::NoHandOver,
     ];
@@ -153,6 +156,7 @@ impl Protocol for Raft {
             founders: order[..common.members].to_vec(),
             lost_logs: BTreeMap::new(),
             requested: Vec::new(),
+            owners: BTreeMap::new(),
             halted_at: None,
             tip_written_at: Micros(0),
             one_leader: OneLeader::default(),
@@ -210,6 +214,9 @@ impl Protocol for Raft {
     fn receive(world: &mut World<Self>, run: Run, from: usize, mut message: ClusterMessage) -> SimResult {
         if world.nodes[run.node].state.is_previous_release {
             message = transport::for_previous_release(message);
+        }
+        if let ClusterMessage::Submit { envelope, .. } = &message {
+            world.invariants.acknowledged.may_hold(run.node, envelope.entry());
         }
         match world.authenticate(run.node, from) {
             Some(from) => world.step(run, Event::Received { from, message }),
@@ -288,6 +295,20 @@ impl Protocol for Raft {
             world.invariants.acknowledged.note_height(run.node, height);
         }
         world.track_submission(run, ticket, envelope, level)
+    }
+
+    fn end_batch(world: &mut World<Self>, run: Run, may_save: bool) -> SimResult {
+        let (mut actions, may_ask) = (Vec::new(), may_save && !world.has_bug(Bug::NoHolder));
+        world.with_member(run, |member| member.core.exchange_holds(may_ask, &mut actions));
+        world.execute_all(run, actions)
+    }
+
+    /// The member's own opinion counts only beside the previous release.
+    fn promises_holder(world: &World<Self>, run: Run) -> bool {
+        world.member_of(run.node).is_some_and(|member| {
+            let (status, is_mixed) = (member.core.status(), world.protocol.options.previous_release > 0);
+            status.members.len() > 1 && !(is_mixed && status.lacks_holder)
+        })
     }
 
     fn on_saved(world: &mut World<Self>, run: Run) -> SimResult {

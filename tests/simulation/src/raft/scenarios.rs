@@ -1,5 +1,7 @@
 //! Liveness scenarios and final checks on a healed cluster.
 
+use std::collections::BTreeSet;
+
 use bytes::Bytes;
 use client::config_edit::consenter::remove_consenter;
 use configtx::Bundle;
@@ -62,6 +64,7 @@ impl World<Raft> {
         if scenarios.restart_members {
             self.restart_with_pending_envelopes()?;
         }
+        self.lose_any_member()?;
         if scenarios.stay_connected {
             self.stay_connected()?;
         }
@@ -148,6 +151,38 @@ impl World<Raft> {
             self.settle("after a restart")?;
         }
         Ok(())
+    }
+
+    /// The others must order all that a member has acknowledged, without that member. It then returns with its saves, and
+    /// must repeat nothing. The fault phase also destroys disks, but there the holder often fails too.
+    fn lose_any_member(&mut self) -> SimResult {
+        let members = self.members();
+        if members.len() < 3 {
+            return Ok(());
+        }
+        let leader = members
+            .iter()
+            .find(|node| self.member_of(**node).is_some_and(|one| one.core.leads()));
+        let node = leader.copied().filter(|_| self.rng.chance(500));
+        let node = node.unwrap_or_else(|| self.rng.pick(&members));
+        for _ in 0..self.rng.between(1, 6) {
+            let envelope = self.next_envelope();
+            self.submit_envelope(node, envelope)?;
+            let delay = self.rng.millis(0, 30);
+            self.run_until(self.now + delay)?;
+        }
+        self.hold_down(node);
+        let owed = self.invariants.acknowledged.held_for(node);
+        self.poll(
+            &format!("the envelopes of node {node} are not ordered without it"),
+            |world| {
+                let data = world.invariants.no_fork.chain().flat_map(|block| &block.data);
+                let entries: BTreeSet<_> = data.flat_map(|data| &data.data).collect();
+                Ok(owed.iter().all(|entry| entries.contains(entry)))
+            },
+        )?;
+        self.release(node);
+        self.settle("after the loss of a member")
     }
 
     /// A bare majority must make progress even if it includes a member that starts for the first time.
@@ -311,7 +346,7 @@ impl World<Raft> {
         }
         let has_pending = |node: &usize| {
             self.member_of(*node)
-                .is_some_and(|member| member.core.load().pending > 0)
+                .is_some_and(|member| member.core.load().pending > 0 || member.core.held() > 0)
         };
         if let Some(node) = (0..NODES).find(has_pending) {
             return Some(format!("node {node} has pending envelopes"));

@@ -4,14 +4,13 @@ use std::hash::{DefaultHasher, Hash as _, Hasher as _};
 
 use bytes::Bytes;
 use consensus::raft::core::Event;
-use consensus::{ClusterMessage, MessageKind, Peer};
+use consensus::{ClusterMessage, ForwardMark, MessageKind, Peer};
 use prost::Message as _;
 use protos::ConsenterId;
 use protos::wire::raftpb::{self, MessageType};
 
 use super::limits::pass_through_stream;
 use super::{NODES, Raft};
-use crate::invariants::acknowledged::identity;
 use crate::kernel::{LinkEvent, Material, Micros, Run, SimResult, Stream, World, violation};
 
 impl World<Raft> {
@@ -42,12 +41,11 @@ impl World<Raft> {
         } else {
             message.clone()
         };
-        if let ClusterMessage::Submit {
-            envelope, mark: None, ..
-        } = &message
+        if let ClusterMessage::Submit { envelope, mark, .. } = &message
+            && mark.is_none_or(|mark| self.is_held_for_previous_release(run.node, mark))
         {
-            // A leader of the previous release cannot match this copy with the earlier one (ADR 016).
-            self.invariants.acknowledged.sent(identity(envelope.entry()));
+            // A leader of the previous release cannot match this copy with the others (ADR 016).
+            self.invariants.acknowledged.may_be_repeated(envelope.entry());
         }
         if self.protocol.options.has_tight_limits {
             message = pass_through_stream(message).map_err(|error| {
@@ -59,6 +57,11 @@ impl World<Raft> {
             self.crash(run.node);
         }
         Ok(())
+    }
+
+    fn is_held_for_previous_release(&self, sender: usize, mark: ForwardMark) -> bool {
+        let owner = self.protocol.owners.get(&mark.key.incarnation);
+        mark.copy.is_none() && owner.is_some_and(|owner| *owner != sender)
     }
 
     /// Returns the TLS certificate that a node presents.

@@ -108,6 +108,7 @@ fn without_a_member() -> ChannelStatus {
         id: 1,
         leader: 2,
         is_led_by_fabric: false,
+        lacks_holder: false,
         incompatible: Vec::new(),
         term: 3,
         members: vec![1, 2, 4],

@@ -129,7 +129,13 @@ fn node_problems(node: &NodeStatus) -> Vec<Problem<'_>> {
                 .iter()
                 .map(|reason| of_reason(name, reason)),
         );
-        found.extend(fabric_leader(&channel.report.info).map(|note| problem(Kind::Note, name, note)));
+        let notes = [fabric_leader, missing_holder].map(|note| note(&channel.report.info));
+        found.extend(
+            notes
+                .into_iter()
+                .flatten()
+                .map(|note| problem(Kind::Note, name, note)),
+        );
     }
     found.extend(
         node.note
@@ -145,4 +151,21 @@ fn fabric_leader(info: &ChannelInfo) -> Option<String> {
         let leader = consensus.name(consensus.leader);
         format!("{leader} leads and runs Fabric, which does not deduplicate forwarded envelopes")
     })
+}
+
+fn missing_holder(info: &ChannelInfo) -> Option<String> {
+    let consensus = info
+        .consensus
+        .as_ref()
+        .filter(|consensus| consensus.lacks_holder)?;
+    let cause = if consensus.members.len() == 1 {
+        "the channel has one consenter"
+    } else if consensus.leader == consensus.id || consensus.leader == 0 {
+        "all other consenters run Fabric or Ordain 0.8.0"
+    } else {
+        "the leader runs Fabric or Ordain 0.8.0"
+    };
+    Some(format!(
+        "SUCCESS at level accepted does not survive the loss of this node's disk, because {cause}"
+    ))
 }

@@ -104,6 +104,26 @@ not all reachable: 1 of 3 nodes ready
 }
 
 #[test]
+fn missing_holder_is_a_note_with_its_cause_and_a_json_field() {
+    for (leader, cause) in [(1, "all other consenters run"), (3, "the leader runs")] {
+        let mut info = info(12, 1, leader, &[1, 2, 3]);
+        info.consensus.as_mut().unwrap().lacks_holder = true;
+        let status = ClusterStatus {
+            verdict: Verdict::Well,
+            nodes: vec![node("n1:7050", channel(info, 0, None))],
+            missing_channel: None,
+        };
+        let text = show(&status, "", false);
+        assert!(
+            text.contains(&format!("loss of this node's disk, because {cause}")),
+            "{text}"
+        );
+        let json = serde_json::to_value(&status).unwrap();
+        assert_eq!(json["nodes"][0]["channels"][0]["consensus"]["lacksHolder"], true);
+    }
+}
+
+#[test]
 fn fabric_leader_is_one_note_and_a_json_field() {
     let follower = |name, id| {
         let mut info = info(12, id, 3, &[1, 2, 3]);

@@ -10,6 +10,7 @@ use super::{ApplyState, Link, OpenWrite};
 use crate::raft::core::Action;
 use crate::raft::core::config_facts::ConfigFacts;
 use crate::raft::core::context::StepContext;
+use crate::raft::core::held::HeldEnvelopes;
 use crate::raft::core::member::Membership;
 use crate::raft::core::pending::PendingQueue;
 use crate::raft::node::Node;
@@ -45,7 +46,7 @@ impl ApplyState {
     pub(in crate::raft::core) fn apply_block(
         &mut self,
         members: &mut Membership,
-        pending: &mut PendingQueue,
+        queues: (&mut PendingQueue, &mut HeldEnvelopes),
         entry: &LogEntry,
         ctx: &mut StepContext<'_>,
     ) -> Result<(), WriteError> {
@@ -62,7 +63,7 @@ impl ApplyState {
         let (number, hash) = (BlockNumber(header.number), header_hash(&header));
         let link = Link { number, hash };
         let facts = config_facts(&block);
-        let tickets = self.match_block(pending, &block, number, facts.as_ref(), ctx);
+        let tickets = self.match_block(queues, &block, number, facts.as_ref(), ctx);
         if number <= self.tip.number {
             check_passed(self.passed, self.tip, &header, hash).map_err(|reason| failed(number.0, reason))?;
             self.passed = Some(link);
@@ -144,11 +145,11 @@ impl ApplyState {
         node.window_mut().set_applied(index, term, block);
     }
 
-    /// Finds this node's envelopes in a block. Each block is searched only once, because an identical envelope that is
+    /// Finds this node's own and held envelopes in a block. Each block is searched only once, because an identical envelope that is
     /// forwarded later belongs to a later block.
     pub(in crate::raft::core) fn match_block(
         &mut self,
-        pending: &mut PendingQueue,
+        (pending, held): (&mut PendingQueue, &mut HeldEnvelopes),
         block: &Block,
         number: BlockNumber,
         facts: Option<&ConfigFacts>,
@@ -161,17 +162,10 @@ impl ApplyState {
         };
         let is_seen = number <= self.seen;
         self.set_seen(number);
-        if is_seen || !pending.has_plain() {
-            return tickets;
+        if !is_seen {
+            held.take_block(block, number, facts);
+            tickets.extend(pending.take_block(block, number, facts));
         }
-        let found: Vec<_> = if let Some(facts) = facts {
-            pending.take_config(&facts.update, number).into_iter().collect()
-        } else {
-            let entries = block.data.iter().flat_map(|data| &data.data);
-            let found = entries.filter_map(|entry| pending.take_normal(entry, number));
-            found.collect()
-        };
-        tickets.extend(found.into_iter().filter_map(|waiting| waiting.ticket));
         tickets.sort_unstable();
         tickets
     }

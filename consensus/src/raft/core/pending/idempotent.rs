@@ -15,7 +15,7 @@ use crate::raft::core::context::StepContext;
 use crate::ticket::{Placement, TicketId};
 
 impl PendingQueue {
-    pub(in crate::raft::core) fn has_plain(&self) -> bool {
+    pub(super) fn has_plain(&self) -> bool {
         self.count > self.by_request.len()
     }
 

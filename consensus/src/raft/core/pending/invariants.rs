@@ -33,10 +33,16 @@ impl PendingQueue {
             self.unindexed_from,
         ];
         assert!(ends.iter().all(|end| *end <= self.end()));
-        assert!(
-            self.iter()
-                .is_sorted_by(|(_, one), (_, next)| one.key.number < next.key.number)
-        );
+        match &self.held_keys {
+            Some(keys) => {
+                assert!(keys.len() == self.count && self.iter().all(|(_, one)| keys.contains(&one.key)))
+            }
+            None => assert!(
+                self.iter()
+                    .is_sorted_by(|(_, one), (_, next)| one.key.number < next.key.number)
+            ),
+        }
+        assert!(self.confirmed <= self.last_number && self.confirmed_end <= self.save_end);
         for (position, one) in self.iter() {
             assert_eq!(one.content.hash.is_some(), position < self.unindexed_from);
             assert!(!one.needs_save || position < self.save_end);

@@ -92,6 +92,16 @@ impl World {
             || self.write(id)
             || self.pull(id)
             || self.read_history(id)
+            || self.exchange_holds(id)
+    }
+
+    pub(super) fn exchange_holds(&mut self, id: u64) -> bool {
+        let mut actions = Vec::new();
+        let core = self.nodes.get_mut(&id).unwrap().core.as_mut().unwrap();
+        core.exchange_holds(true, &mut actions);
+        let has_sent = !actions.is_empty();
+        self.execute(id, actions);
+        has_sent
     }
 
     fn read_history(&mut self, id: u64) -> bool {

@@ -116,6 +116,23 @@ fn envelope_that_a_restart_orders_after_maintenance_is_not_reported_as_dropped()
     assert_matches!(outcome, Some(Err(TicketError::Unknown { .. })));
 }
 
+/// Clients take the text of a refusal in maintenance mode to mean that the node has not read their later envelopes.
+#[test]
+fn maintenance_does_not_refuse_an_envelope_that_an_update_follows() {
+    let (mut world, leader, follower) = three();
+    (world.maintenance, world.needs_save) = (1..2, false);
+    world.crash(follower);
+    update(&mut world, leader, "on");
+    world.step(leader, Event::TransferLeadership);
+    world.tick(3 * ELECTION);
+    world.start(follower).unwrap();
+    let ticket = world.submit(follower, "a");
+    world.reconfigure(follower, consenters(&[1, 2, 3]), "off");
+    world.tick(ELECTION);
+    let outcome = world.ticket_outcome(follower, ticket);
+    assert_matches!(outcome, Some(Err(TicketError::Unknown { .. })));
+}
+
 #[test]
 fn leader_keeps_envelopes_that_exceed_the_limit_of_their_queues() {
     let mut world = World::with_members(&[1, 2, 3]);

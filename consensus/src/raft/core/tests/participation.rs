@@ -171,7 +171,7 @@ fn change_of_leader_makes_no_member_unready() {
 }
 
 #[test]
-fn fetching_member_is_not_active_but_accepts_envelopes() {
+fn fetching_member_is_not_active_and_refuses_envelopes() {
     let (mut world, leader, follower) = settled();
     world.outrun(follower);
     world.nodes.get_mut(&follower).unwrap().cannot_fetch = true;
@@ -180,10 +180,15 @@ fn fetching_member_is_not_active_but_accepts_envelopes() {
         world.tick(1);
         world.connect(follower, true);
         assert!([1, 2, 3].iter().all(|id| !world.lists(*id, follower)));
-        assert_eq!(world.core(follower).intake(), Intake::Open);
+        assert!(matches!(world.core(follower).intake(), Intake::NoLeader { .. }));
     }
+    assert!(matches!(
+        world.core(follower).intake(),
+        Intake::NoLeader { known_lost: true, .. }
+    ));
     world.nodes.get_mut(&follower).unwrap().cannot_fetch = false;
     world.tick(3);
+    assert_eq!(world.core(follower).intake(), Intake::Open);
     assert!(world.is_ready(follower) && world.lists(leader, follower));
 }
 

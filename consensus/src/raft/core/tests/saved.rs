@@ -25,7 +25,7 @@ pub(super) fn left(name: &str) -> (World, u64, u64) {
 }
 
 /// Like `three`, but the leader cuts a block only when its timer is fired.
-fn with_open_batch() -> (World, u64, u64) {
+pub(super) fn with_open_batch() -> (World, u64, u64) {
     let (mut world, leader, follower) = three();
     world.batch = 100;
     world.reconfigure(leader, consenters(&[1, 2, 3]), "larger batches");
@@ -283,7 +283,7 @@ fn forward_behind_config(world: &mut World, (leader, follower): (u64, u64), name
     world.nodes.get_mut(&leader).unwrap().is_build_slow = false;
 }
 
-fn times_ordered(world: &World, id: u64, name: &str) -> usize {
+pub(super) fn times_ordered(world: &World, id: u64, name: &str) -> usize {
     world.names(id).concat().iter().filter(|one| *one == name).count()
 }
 

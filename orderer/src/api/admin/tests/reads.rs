@@ -53,6 +53,7 @@ async fn consensus_and_reason_follow_the_standard_fields() {
         leader: None,
         active: Vec::new(),
         is_led_by_fabric: false,
+        lacks_holder: false,
         incompatible: Vec::new(),
         answering: Some(1),
         trouble: Some("1 of 2 consenters answer".to_owned()),

@@ -36,6 +36,7 @@ pub(in crate::server::operations) fn member(
         leader: leader.map(ConsenterId),
         active: ids(active),
         is_led_by_fabric: false,
+        lacks_holder: false,
         incompatible: Vec::new(),
         answering: leader.is_none().then_some(active.len()),
         trouble: problem.map(str::to_owned),
