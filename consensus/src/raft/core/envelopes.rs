@@ -173,7 +173,7 @@ impl RaftCore {
         {
             return Search::Absent;
         }
-        // Fetched blocks may be those of a later leader.
+        // Fetched blocks may come from a later leader.
         let has_only_its_blocks = Forwarder::target(view!(self)) == Some(from)
             && applied.is_some_and(|entry| entry.number == tip.0);
         copy.block

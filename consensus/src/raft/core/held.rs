@@ -57,7 +57,7 @@ impl HeldQueue {
         });
     }
 
-    /// A leader that cannot match two senders' copies gets those of a holder only if the owner is absent, or has had twice
+    /// A leader that cannot match two senders' copies gets a holder's copies only if the owner is absent, or has had twice
     /// the time that it needs. It may have returned without its disk.
     fn may_forward(&self, route: &Route<'_>, is_owner_absent: bool) -> bool {
         let view = route.view;

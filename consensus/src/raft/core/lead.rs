@@ -196,7 +196,7 @@ impl Leadership {
             .is_some_and(|leading| !leading.queue.is_empty())
     }
 
-    /// What this leader has ordered in its term.
+    /// The envelopes that this leader has ordered in its term.
     pub(super) fn ordered(&self) -> Option<&OrderedEnvelopes> {
         self.leading.as_ref().map(|leading| &leading.ordered)
     }

@@ -1,4 +1,4 @@
-//! What a leader has ordered in its term, including uncommitted blocks and the open batch (ADR 016).
+//! The envelopes that a leader has ordered in its term, including uncommitted blocks and the open batch (ADR 016).
 //!
 //! A copy states a height below which its sender has not found the envelope. The leader discards the copy if the envelope
 //! may be in a block from that height on, because the sender will then find it.
@@ -84,7 +84,7 @@ impl OrderedEnvelopes {
         }
     }
 
-    /// `block` must not precede that of an earlier call.
+    /// `block` must not decrease between calls.
     pub(super) fn add(&mut self, key: ForwardKey, kind: SubmissionKind, block: BlockNumber) {
         let run = self.runs.entry((key.incarnation, kind)).or_default();
         run.highest = run.highest.max(key.number);

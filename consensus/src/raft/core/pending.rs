@@ -127,7 +127,7 @@ impl PendingEnvelope {
     }
 }
 
-/// What an envelope is matched with block entries by.
+/// The data for matching an envelope with block entries.
 #[derive(Clone, Debug)]
 struct Content {
     /// Set once the envelope is in `by_hash`.
@@ -404,7 +404,7 @@ impl PendingQueue {
         };
     }
 
-    /// Removes the plain envelopes in a block, and returns their tickets. `facts` are those of a config block.
+    /// Removes the plain envelopes in a block, and returns their tickets. A config block has `facts`.
     pub(super) fn take_block(
         &mut self,
         block: &Block,
@@ -568,11 +568,15 @@ impl PendingQueue {
         reason: String,
         ctx: &mut StepContext<'_>,
     ) {
-        let rejected = self.get(position).zip(ctx.rules);
+        let exit = exit(reason.clone());
+        let rejected = self
+            .get(position)
+            .zip(ctx.rules)
+            .filter(|_| matches!(exit, Exit::Rejected(_)));
         if rejected.is_some_and(|(one, rules)| !one.needs_save && rules.postpones(&one.envelope, one.kind)) {
             let ticket = self.detach(position).and_then(|waiting| waiting.ticket);
             ctx.unknown(ticket.into_iter().collect(), &reason);
-        } else if let Some(waiting) = self.release(position, &exit(reason.clone())) {
+        } else if let Some(waiting) = self.release(position, &exit) {
             resolve_dropped(&[waiting.ticket], reason, ctx);
         }
     }

@@ -1,4 +1,4 @@
-//! What the other members run, which decides how envelopes are forwarded to them, and whether they can hold any (ADR 016).
+//! The software of the other members. It decides how envelopes are forwarded to them, and whether they can hold any (ADR 016).
 
 use std::collections::{BTreeMap, BTreeSet};
 
@@ -9,7 +9,7 @@ use crate::raft::wire::{self, Incoming};
 
 #[derive(Clone, Copy, Debug, Default, PartialEq, Eq)]
 pub(super) enum Software {
-    /// Orders each key once, whoever sends it, and holds envelopes.
+    /// Orders each key once, from any sender, and holds envelopes.
     Current,
     /// Orders each number of one sender once, and deduplicates idempotent submissions.
     Release080,

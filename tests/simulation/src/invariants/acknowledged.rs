@@ -54,6 +54,8 @@ struct Promise {
     /// The node has lacked the block of this submission while it had an identical one.
     may_be_matched_again: bool,
     holder: Holder,
+    /// A leader may have dropped the envelope in maintenance mode, and ordered a later copy.
+    may_lose_place: bool,
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq)]
@@ -126,6 +128,7 @@ impl Acknowledged {
             is_saved: false,
             may_be_matched_again: false,
             holder: Holder::Unpromised,
+            may_lose_place: false,
         });
     }
 
@@ -178,6 +181,13 @@ impl Acknowledged {
     pub fn allow_expiry(&mut self, run: Run, ticket: TicketId) {
         if let Some(promise) = self.promises.get_mut(&(run, ticket)) {
             promise.may_expire = true;
+        }
+    }
+
+    /// Records that a maintenance has begun while the submission was pending. Only a saved envelope keeps its place.
+    pub fn met_maintenance(&mut self, run: Run, ticket: TicketId) {
+        if let Some(promise) = self.promises.get_mut(&(run, ticket)) {
+            promise.may_lose_place = !promise.needs_save;
         }
     }
 
@@ -338,7 +348,7 @@ impl Acknowledged {
         self.check_order(&positions)
     }
 
-    /// A run has one stream per level. The entry of an envelope that was sent several times may be that of any submission.
+    /// A run has one stream per level. The entry of an envelope that was sent several times may belong to any submission.
     fn check_order(&self, positions: &BTreeMap<&Bytes, usize>) -> Result<(), Violation> {
         let mut newest = BTreeMap::new();
         for ((run, ticket), promise) in self.promises.iter().filter(|_| !self.merges_duplicates) {
@@ -346,7 +356,7 @@ impl Acknowledged {
             let is_unique = self.sent.get(&promise.identity) == Some(&1);
             if let Some(position) = positions
                 .get(&promise.identity)
-                .filter(|_| is_acknowledged && is_unique)
+                .filter(|_| is_acknowledged && is_unique && !promise.may_lose_place)
                 && newest.insert((run, promise.needs_save), position) > Some(position)
             {
                 return Err(format!(

@@ -112,6 +112,9 @@ impl<P: Protocol> World<P> {
             return Ok(());
         }
         for ticket in tickets {
+            if self.has_met_maintenance(run, ticket) {
+                self.invariants.acknowledged.met_maintenance(run, ticket);
+            }
             if self.may_fail(run, ticket) {
                 self.invariants.acknowledged.allow_expiry(run, ticket);
             }

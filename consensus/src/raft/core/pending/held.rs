@@ -43,7 +43,7 @@ impl PendingQueue {
         true
     }
 
-    /// Records that another member holds this member's envelopes up to `key`. No client waits for those of earlier runs.
+    /// Records that another member holds this member's envelopes up to `key`. Restored envelopes have no client.
     pub(in crate::raft::core) fn confirm(&mut self, key: ForwardKey) {
         if key.incarnation == self.incarnation && key.number <= self.last_number {
             self.confirmed = self.confirmed.max(key.number);
