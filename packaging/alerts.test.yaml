@@ -158,6 +158,22 @@ tests:
               runbook: troubleshoot.md#publishedwithoutvote
       - { eval_time: 12m, alertname: PublishedWithoutVote }
 
+  - name: a clock is behind for ten minutes
+    interval: 1m
+    input_series:
+      - { series: 'ordain_channel_clock_skew_seconds{channel="trade", instance="a"}', values: "-30x9 0x10" }
+      - { series: 'ordain_channel_clock_skew_seconds{channel="trade", instance="b"}', values: "1x20" }
+    alert_rule_test:
+      - { eval_time: 3m, alertname: ClockSkew }
+      - eval_time: 8m
+        alertname: ClockSkew
+        exp_alerts:
+          - exp_labels: { severity: warning, instance: a }
+            exp_annotations:
+              summary: The clock of a differs from a channel's time by 30s
+              runbook: troubleshoot.md#clockskew
+      - { eval_time: 12m, alertname: ClockSkew }
+
   - name: envelopes are lost by a running node, during a start, and during a join
     interval: 1m
     input_series:

@@ -23,6 +23,7 @@
 //! | [`bft`] | quorum, block policy and options of a BFT channel |
 //! | [`raft`] | quorum of a Raft channel |
 //! | [`block_verify`] | verifies a block against its predecessor and the current config |
+//! | [`block_time`] | the time that a block's signatures prove |
 //! | [`chain_verify`] | verifies a chain of blocks in order |
 //! | [`system`] | channel creation through a system channel |
 //! | [`join`] | validates join blocks |
@@ -42,6 +43,7 @@
 pub mod address;
 pub mod application_config;
 pub mod bft;
+pub mod block_time;
 pub mod block_verify;
 pub mod bundle;
 pub mod capability;

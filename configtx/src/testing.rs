@@ -32,6 +32,17 @@ pub(crate) fn identity(msp_id: &str, name: &str) -> SigningIdentity {
     SigningIdentity::new(msp_id, &read("cert.pem"), &read("key.pem")).unwrap()
 }
 
+/// Loads the identity of a node in the test vectors. Nodes 1 to 4 are the consenters of `bft-four`.
+pub(crate) fn consenter(number: u32) -> SigningIdentity {
+    let name = format!("o{number}.ord.vec.test");
+    let folder = vectors().join(format!(
+        "crypto/ordererOrganizations/ord.vec.test/orderers/{name}/msp"
+    ));
+    let read = |file: &str| std::fs::read_to_string(folder.join(file)).unwrap();
+    let certificate = read(&format!("signcerts/{name}-cert.pem"));
+    SigningIdentity::new("OrdererMSP", &certificate, &read("keystore/priv_sk")).unwrap()
+}
+
 /// The administrator of the orderer organisation.
 pub(crate) fn orderer_admin() -> SigningIdentity {
     identity("OrdererMSP", "admin-ord")

@@ -8,7 +8,7 @@ use bytes::Bytes;
 use configtx::Bundle;
 use futures::future::{BoxFuture, join_all};
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height};
+use protos::{BlockNumber, BlockTime, ChannelId, ConfigSeq, ConsenterId, Envelope, Height};
 
 use crate::block_source::BlockSource;
 use crate::chain::{ChainFailure, Submission, SubmissionKind};
@@ -121,6 +121,11 @@ pub trait ConsenterSupport: Keys {
         BlockNumber::GENESIS
     }
 
+    /// Reads the wall clock. Without a time, the chain's blocks have none.
+    fn now(&self) -> Option<BlockTime> {
+        None
+    }
+
     /// Returns false if no client is reading the channel's blocks from this node, so that they may be written later.
     fn has_readers(&self) -> bool {
         true
@@ -180,7 +185,8 @@ pub trait ConsenterSupport: Keys {
     /// the number, previous hash and data hash. The chain must pass it to a write method before creating another block.
     fn create_next_block(&self, batch: Vec<Envelope>) -> Block;
 
-    /// Adds metadata and signature to a block of normal envelopes and appends it.
+    /// Adds metadata and signature to a block of normal envelopes and appends it. The signature covers the block's
+    /// [proposed](protos::block_time::proposed) time.
     fn write_block(
         &self,
         block: Block,

@@ -102,6 +102,14 @@ groups:
           summary: "{{ $labels.instance }} is a published endpoint of channel {{ $labels.channel }} but does not vote"
           runbook: troubleshoot.md#publishedwithoutvote
 
+      - alert: ClockSkew
+        expr: max by (instance) (abs(ordain_channel_clock_skew_seconds)) > 2
+        for: 5m
+        labels: { severity: warning }
+        annotations:
+          summary: "The clock of {{ $labels.instance }} differs from a channel's time by {{ $value | humanizeDuration }}"
+          runbook: troubleshoot.md#clockskew
+
       - alert: RemovalUnfinished
         expr: participation_status == 3
         for: 10m

@@ -200,6 +200,8 @@ string_enum! {
         NotOrdering = "not_ordering",
         /// Some members are not responding to the leader.
         MemberMissing = "member_missing",
+        /// The node's clock differs from the clocks of the channel's other members.
+        ClockSkew = "clock_skew",
         /// The channel is in maintenance mode. Clients add this code and the following ones; nodes do not send them.
         Maintenance = "maintenance",
         /// Other nodes list the node as a consenter of a channel that it has not joined.

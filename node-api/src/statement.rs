@@ -1,6 +1,7 @@
 //! The statement that a node signs about one entry, and the call that requests it (`docs/spec/proofs.md` §1).
 
 use bytes::Bytes;
+use protos::BlockTime;
 use protos::hash::{Hash, Sha256};
 
 /// Name of the gRPC service. Only Ordain nodes report it in the health service.
@@ -18,6 +19,9 @@ pub struct StatementRequest {
     /// Number of the last config block of the proof.
     #[prost(uint64, tag = "3")]
     pub config: u64,
+    /// Whether the client accepts a statement with the block's time.
+    #[prost(bool, tag = "4")]
+    pub accepts_time: bool,
 }
 
 /// Either a signature, or the final status of a request, which is encoded as in Deliver.
@@ -30,6 +34,9 @@ pub struct StatementResponse {
     pub signer: Bytes,
     #[prost(bytes = "bytes", tag = "3")]
     pub signature: Bytes,
+    /// The time in the statement, in milliseconds since the Unix epoch, or 0 if it has none.
+    #[prost(uint64, tag = "4")]
+    pub time: u64,
 }
 
 /// States that one chain contains the genesis block, the config block and the entry with these hashes.
@@ -40,6 +47,8 @@ pub struct Statement {
     pub block: u64,
     pub index: u64,
     pub entry: Hash,
+    /// The block's time in the signer's ledger. Version 2 of the statement has it, and version 1 does not.
+    pub time: Option<BlockTime>,
 }
 
 impl Statement {
@@ -51,9 +60,13 @@ impl Statement {
         let hashes = [self.genesis, self.config, self.entry, Sha256::digest(signer)];
         let [genesis, config, entry, signer] = hashes.map(hex::encode);
         let (block, index) = (self.block, self.index);
+        let (version, time) = match self.time {
+            Some(time) => (2, format!("time {}\n", time.millis())),
+            None => (1, String::new()),
+        };
         let text = format!(
-            "\0ordain statement 1\ngenesis {genesis}\nconfig {config}\nblock {block}\nindex {index}\n\
-             entry {entry}\nsigner {signer}\n"
+            "\0ordain statement {version}\ngenesis {genesis}\nconfig {config}\nblock {block}\nindex {index}\n\
+             entry {entry}\n{time}signer {signer}\n"
         );
         text.into_bytes()
     }

@@ -7,6 +7,7 @@
 //! | [`id`] | [`ChannelId`], [`BlockNumber`], [`Height`], [`ConfigSeq`], [`ConsenterId`], [`TxId`] |
 //! | [`block`] | header bytes and hashes, data hash, metadata slots, [`SealedBlock`] |
 //! | [`block_file`] | blocks as a sequence of records: Fabric's block files and Ordain's portable copies |
+//! | [`block_time`] | [`BlockTime`], and its encoding in signatures and log entries |
 //! | [`limits`] | counts the fields of a message before it is decoded |
 //! | [`decode`] | decodes committed configs as leniently as Fabric does |
 //! | [`duration`] | the duration format of configs and settings |
@@ -26,6 +27,7 @@
 pub mod address;
 pub mod block;
 pub mod block_file;
+pub mod block_time;
 pub mod decode;
 pub mod der;
 pub mod duration;
@@ -40,5 +42,6 @@ pub mod wire;
 pub mod wrong_file;
 
 pub use block::SealedBlock;
+pub use block_time::BlockTime;
 pub use envelope::Envelope;
 pub use id::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Height, TxId};

@@ -317,7 +317,7 @@ class Orderer {
   }
 
   /**
-   * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
+   * Returns the orderer's identity, its signature of a statement and the time, or undefined if it lacks the method.
    * @param {Buffer} request
    */
   async signStatement(request) {
@@ -326,7 +326,7 @@ class Orderer {
         if (content.length > STATEMENT_BYTES_MAX) break;
         const response = new Message(content);
         if (!response.bytes(3).length) throw await this.#deliverError(response.number(1));
-        return { signer: response.bytes(2), signature: response.bytes(3) };
+        return { signer: response.bytes(2), signature: response.bytes(3), time: response.number(4) };
       }
     } catch (error) {
       if (isServiceError(error) && error.code === grpc.status.UNIMPLEMENTED) return undefined;

@@ -10,12 +10,15 @@ const { GROUPS, ORDERER, child, messages } = require('./msp.js');
 const { transactionId } = require('./signer.js');
 const { statedTime } = require('./transaction.js');
 
-/** Version 1 starts at the genesis block, and version 2 at a later config. */
+/** Version 1 starts at the genesis block, and version 2 at a later config. Version 3 has timed statements. */
 const MAGIC = Buffer.from('ordain proof 1\n');
 const MAGIC_2 = Buffer.from('ordain proof 2\n');
+const MAGIC_3 = Buffer.from('ordain proof 3\n');
+/** The times of statements are below this many milliseconds since the Unix epoch. */
+const TIME_END = 253_370_764_800_000;
 const PROOF_BYTES_MAX = 256 << 20;
 const HASH_BYTES = 32;
-const MALFORMED = 'the file is corrupt, or is not a proof of format version 1 or 2';
+const MALFORMED = 'the file is corrupt, or is not a proof of format version 1, 2 or 3';
 const NOT_BFT =
   "one orderer's key is enough to make the proof: its config is not BFT, or has fewer than four consenters";
 const NO_ORDERER_ROLE =
@@ -23,11 +26,12 @@ const NO_ORDERER_ROLE =
 
 // The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 const SIGNATURE = { 1: 'bytes', 2: 'bytes' };
+const STATEMENT = { ...SIGNATURE, 3: 'number' };
 const IDENTIFIER_HEADER = { 1: 'number', 2: 'bytes' };
 const SIGNATURE_HEADER = { 1: 'bytes', 2: 'bytes' };
 const CONFIG = { 1: 'bytes', 2: SIGNATURE, 3: 'number', 4: 'bytes', 5: 'bytes' };
 const WHOLE_BLOCK = { 1: 'bytes', 2: SIGNATURE, 3: 'bytes', 4: 'list', 5: 'bytes' };
-const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6: WHOLE_BLOCK, 7: 'bytes' };
+const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: STATEMENT, 6: WHOLE_BLOCK, 7: 'bytes' };
 
 /** @typedef {{ mspId: string, subject: string }} ProofSigner A member of the channel whose signature was verified. */
 /** @typedef {import('./msp.js').Identity} Identity */
@@ -38,6 +42,7 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
  * @property {Identity[]} orderers
  * @property {boolean} isBft Whether that config has the consensus type BFT.
  * @property {boolean} needsSeveralKeys
+ * @property {number} [time] The time that their statements prove, if they have one.
  */
 
 /**
@@ -56,6 +61,10 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: SIGNATURE, 6
  * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
  * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {Date} [orderedNoLaterThan] The time by which the orderers had given the transaction its position, if
+ * enough of them state one.
+ * @property {boolean} isTimeBft Whether one orderer cannot have backdated that time: the proof is BFT, and so is the
+ * config of the block.
  * @property {boolean} lacksOrdererRole Whether a user could have made the proof, because the vouching organisations do
  * not define the orderer OU.
  */
@@ -117,7 +126,21 @@ function check(condition, reason) {
  * @param {Message} file
  */
 function write(file) {
-  return Buffer.concat([firstConfig(file).number(3) ? MAGIC_2 : MAGIC, canonical(file, PROOF)]);
+  const untimed = firstConfig(file).number(3) ? MAGIC_2 : MAGIC;
+  return Buffer.concat([messages(file, 5).some(statementTime) ? MAGIC_3 : untimed, canonical(file, PROOF)]);
+}
+
+/**
+ * Returns 0 if the statement has no time.
+ * @param {Message} signature
+ */
+function statementTime(signature) {
+  return signature.number(3);
+}
+
+/** @param {number} millis */
+function isValidTime(millis) {
+  return millis > 0 && millis < TIME_END;
 }
 
 /** @param {Message} file */
@@ -127,13 +150,15 @@ function firstConfig(file) {
 
 /** @param {Buffer} proof */
 function read(proof) {
-  const hasMagic = [MAGIC, MAGIC_2].some((magic) => proof.subarray(0, magic.length).equals(magic));
+  const hasMagic = [MAGIC, MAGIC_2, MAGIC_3].some((magic) => proof.subarray(0, magic.length).equals(magic));
   check(hasMagic && proof.length <= PROOF_BYTES_MAX, MALFORMED);
   const file = new Message(proof.subarray(MAGIC.length));
   const first = firstConfig(file);
   check(write(file).equals(proof) && file.all(1).length && file.number(2), MALFORMED);
   check(file.all(6).length === (file.all(5).length ? 0 : 1), MALFORMED);
   check(file.bytes(7).length === (first.number(3) && file.all(5).length ? HASH_BYTES : 0), MALFORMED);
+  const times = messages(file, 5).map(statementTime);
+  check(!times.some(Boolean) || times.every(isValidTime), MALFORMED);
   check(!first.all(1).length && !first.all(2).length, MALFORMED);
   return file;
 }
@@ -210,7 +235,9 @@ class VerifiedConfig {
     check(hasCanonical, `no signature of ${name} has a canonical header`);
     const named = value.length ? signed.message(1).embedded(1).number(1) : lastConfig;
     check(named === lastConfig, `${name} does not name config block ${lastConfig}`);
-    const witnesses = this.#witnesses(signatures, name, (header, one) => this.blockSigner(block, value, header, one));
+    const witnesses = this.#witnesses(signatures, name, (one) =>
+      this.blockSigner(block, value, one.bytes(1), one.bytes(2)),
+    );
     const slot = signatures.map((one) => encode({ 2: encode({ 2: one.bytes(2), 3: one.bytes(1) }) }));
     const metadata = new Message(Buffer.concat([encode({ 1: value }), ...slot]));
     const isSufficient = this.isBft
@@ -221,12 +248,12 @@ class VerifiedConfig {
   }
 
   /**
-   * The text that orderers sign, without its last line.
+   * The lines that all orderers sign alike.
    * @param {Message} file @param {Buffer} genesisHash
    */
   statement(file, genesisHash) {
     return (
-      `\0ordain statement 1\ngenesis ${genesisHash.toString('hex')}\nconfig ${this.block.hash().toString('hex')}\n` +
+      `genesis ${genesisHash.toString('hex')}\nconfig ${this.block.hash().toString('hex')}\n` +
       `block ${file.number(2)}\nindex ${file.number(3)}\nentry ${sha256(file.bytes(4)).toString('hex')}\n`
     );
   }
@@ -234,23 +261,23 @@ class VerifiedConfig {
   /** @param {string} statement @param {Message[]} signatures */
   statementWitnesses(statement, signatures) {
     check(signatures.length <= this.config.signaturesMax, 'the statement has too many signatures');
-    const counted = signatures.filter((one) => !this.#isIgnored(statement, one.bytes(1), one.bytes(2)));
-    const witnesses = this.#witnesses(counted, 'the statement', (identity, signature) =>
-      this.statementSigner(statement, identity, signature),
-    );
+    const counted = signatures.filter((one) => !this.#isIgnored(statement, one));
+    const witnesses = this.#witnesses(counted, 'the statement', (one) => this.statementSigner(statement, one));
     const [found, needed] = [witnesses.orderers.length, this.config.keysForProof];
     check(found >= needed, `the statement has ${found} of the ${needed} required signatures`);
-    return witnesses;
+    // One of the earliest times is from a correct orderer, so the others cannot backdate the latest of them.
+    const times = counted.map(statementTime).sort((one, other) => one - other);
+    return { ...witnesses, time: times[needed - 1] };
   }
 
   /**
    * A Raft node that only this package rejects must not void the other statements.
-   * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+   * @param {string} statement @param {Message} signature
    */
-  #isIgnored(statement, identity, signature) {
-    if (this.isBft || this.statementSigner(statement, identity, signature)) return false;
-    const bare = new BareIdentity('', new Message(identity).bytes(2));
-    return Boolean(ifSigned(bare, signedText(statement, identity), signature));
+  #isIgnored(statement, signature) {
+    if (this.isBft || this.statementSigner(statement, signature)) return false;
+    const bare = new BareIdentity('', signature.message(1).bytes(2));
+    return Boolean(ifSigned(bare, signedText(statement, signature), signature.bytes(2)));
   }
 
   /**
@@ -265,12 +292,13 @@ class VerifiedConfig {
 
   /**
    * Returns the orderer that made a valid signature of the statement.
-   * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+   * @param {string} statement @param {Message} signature
    */
-  statementSigner(statement, identity, signature) {
+  statementSigner(statement, signature) {
+    const identity = signature.bytes(1);
     const orderer = this.isBft ? this.#consenterWithKey(identity) : this.#node(identity);
     if (orderer && !this.isBft && !this.config.maySignBlocks([orderer])) return undefined;
-    return ifSigned(orderer, signedText(statement, identity), signature);
+    return ifSigned(orderer, signedText(statement, signature), signature.bytes(2));
   }
 
   /**
@@ -294,14 +322,14 @@ class VerifiedConfig {
 
   /**
    * @param {Message[]} signatures @param {string} name
-   * @param {(signer: Buffer, signature: Buffer) => Identity | undefined} findSigner
+   * @param {(signature: Message) => Identity | undefined} findSigner
    * @returns {Witnesses}
    */
   #witnesses(signatures, name, findSigner) {
     /** @type {Map<string, Identity>} */
     const orderers = new Map();
     for (const signature of signatures) {
-      const signer = findSigner(signature.bytes(1), signature.bytes(2));
+      const signer = findSigner(signature);
       const reason = `a signature of ${name} is repeated, wrong, or not from an orderer`;
       check(signer && !orderers.has(signer.certificate.key), reason);
       orderers.set(signer.certificate.key, signer);
@@ -311,9 +339,14 @@ class VerifiedConfig {
   }
 }
 
-/** @param {string} statement @param {Buffer} identity */
-function signedText(statement, identity) {
-  return Buffer.from(`${statement}signer ${sha256(identity).toString('hex')}\n`);
+/**
+ * The text that one orderer signs. Only version 2 has a time.
+ * @param {string} statement @param {Message} signature
+ */
+function signedText(statement, signature) {
+  const [time, signer] = [statementTime(signature), sha256(signature.bytes(1)).toString('hex')];
+  const [version, line] = time ? [2, `time ${time}\n`] : [1, ''];
+  return Buffer.from(`\0ordain statement ${version}\n${statement}${line}signer ${signer}\n`);
 }
 
 /** @param {Identity | undefined} orderer @param {Buffer} message @param {Buffer} signature */
@@ -332,14 +365,20 @@ function verify(proof, trustedHash) {
   const { orderedUnder, last } = verifyConfigs(file, trustedHash);
   const disclosesBlock = file.all(6).length > 0;
   const genesisHash = file.all(7)[0] ?? configBlock(firstConfig(file)).hash();
-  const { orderers, isBft, needsSeveralKeys } = disclosesBlock
+  const { orderers, isBft, needsSeveralKeys, time } = disclosesBlock
     ? wholeBlockWitnesses(file, last)
     : last.statementWitnesses(last.statement(file, genesisHash), messages(file, 5));
+  // The statements repeat the block's time, which is only as strong as the config that has signed the block.
+  // One key can give a config any block number, unless several keys have signed that config too.
+  const isConfigBft = orderedUnder.needsSeveralKeys && orderedUnder.witnesses.needsSeveralKeys;
+  const isBlockBft = orderedUnder.block.number < file.number(2) && isConfigBft;
   return {
     channel: last.config.channel,
     block: file.number(2),
     index: file.number(3),
     ...verifyTransaction(file.bytes(4), orderedUnder),
+    orderedNoLaterThan: time ? new Date(time) : undefined,
+    isTimeBft: Boolean(time) && needsSeveralKeys && isBlockBft,
     orderers: orderers.map(named),
     isBft: needsSeveralKeys,
     configBlock: last.block.number,
@@ -440,6 +479,8 @@ function named({ msp, certificate }) {
 exports.HASH_BYTES = HASH_BYTES;
 exports.PROOF_BYTES_MAX = PROOF_BYTES_MAX;
 exports.VerifiedConfig = VerifiedConfig;
+exports.isValidTime = isValidTime;
+exports.statementTime = statementTime;
 exports.verify = verify;
 exports.verifyProof = verifyProof;
 exports.write = write;

@@ -11,7 +11,15 @@ const { History, SEARCH_TIME_MAX } = require('./history.js');
 const { HeaderType, Message, Status, encode, isMalformed } = require('./messages.js');
 const { messages, unlessMalformed } = require('./msp.js');
 const { SILENCE, seek } = require('./orderer.js');
-const { HASH_BYTES, PROOF_BYTES_MAX, VerifiedConfig, verify, write } = require('./proof.js');
+const {
+  HASH_BYTES,
+  PROOF_BYTES_MAX,
+  VerifiedConfig,
+  isValidTime,
+  statementTime,
+  verify,
+  write,
+} = require('./proof.js');
 const { newNonce } = require('./signer.js');
 
 /** @typedef {import('./chain.js').Chain} Chain */
@@ -197,21 +205,34 @@ class Prover {
   }
 
   /**
-   * Encodes enough valid signatures. Returns none if too few orderers can ever sign.
+   * Encodes enough valid signatures, all with a time or none. Returns none if too few orderers can ever sign.
    * @param {Message} file @param {Block} genesis @param {VerifiedConfig} last
    */
   async #statements(file, genesis, last) {
+    const signatures = await this.#collect(file, genesis, last, true);
+    const timed = signatures.filter((one) => statementTime(new Message(one)));
+    const untimed = signatures.filter((one) => !timed.includes(one));
+    const enough = [timed, untimed].find((kind) => kind.length >= last.config.keysForProof);
+    const chosen = enough ?? (signatures.length ? await this.#collect(file, genesis, last, false) : []);
+    return chosen.map((one) => encode({ 5: one }));
+  }
+
+  /** @param {Message} file @param {Block} genesis @param {VerifiedConfig} last @param {boolean} acceptsTime */
+  async #collect(file, genesis, last, acceptsTime) {
     const statement = last.statement(file, genesis.hash());
-    const data = encode({ 1: file.number(2), 2: file.number(3), 3: last.block.number });
+    const data = encode({ 1: file.number(2), 2: file.number(3), 3: last.block.number, 4: Number(acceptsTime) });
     const request = this.#chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, newNonce());
     /** @type {Map<string, Buffer>} */
     const valid = new Map();
     const ask = async (/** @type {Orderer} */ orderer) => {
       const response = await orderer.signStatement(request);
       if (!response) return 'unsupported';
-      const signer = unlessMalformed(() => last.statementSigner(statement, response.signer, response.signature));
+      // A signature of any other time then fails verification.
+      const time = acceptsTime && isValidTime(response.time) ? response.time : 0;
+      const signature = encode({ 1: response.signer, 2: response.signature, 3: time });
+      const signer = unlessMalformed(() => last.statementSigner(statement, new Message(signature)));
       if (!signer) return new RangeError(`the signature of ${orderer.address} is invalid`);
-      valid.set(signer.certificate.key, encode({ 5: encode({ 1: response.signer, 2: response.signature }) }));
+      valid.set(signer.certificate.key, signature);
       return 'signed';
     };
     const orderers = [...this.#chain.orderers];

@@ -28,6 +28,20 @@ function signedByFirst(genesis, entries) {
   return altered(block, { metadata: new Message(encode({ 2: entry })) });
 }
 
+test('proofs have the times of the SDK', () => {
+  const cases = JSON.parse(vector('proofs/cases.json')).filter(({ name }) => name.startsWith('time-'));
+  assert.ok(cases.length);
+  for (const { name, genesis, proven } of cases) {
+    const verify = () => verifyProof(vector(`proofs/${name}.proof`), genesis);
+    if (proven) {
+      assert.equal(verify().orderedNoLaterThan.getTime(), proven.ordered_no_later_than, name);
+      assert.equal(verify().isTimeBft, proven.is_time_bft, name);
+    } else {
+      assert.throws(verify, InvalidProofError, name);
+    }
+  }
+});
+
 test('proofs get the verdicts of the SDK', () => {
   const cases = JSON.parse(vector('proofs/cases.json')).filter(({ name }) => name.startsWith('keys-'));
   assert.ok(cases.length);

@@ -74,12 +74,13 @@ declare class Orderer {
      */
     header(signer: import('./signer.js').Signer, number: number, isOptional: boolean): Promise<Block>;
     /**
-     * Returns the orderer's identity and its signature of a statement, or undefined if it lacks the method.
+     * Returns the orderer's identity, its signature of a statement and the time, or undefined if it lacks the method.
      * @param {Buffer} request
      */
     signStatement(request: Buffer): Promise<{
         signer: Buffer<ArrayBufferLike>;
         signature: Buffer<ArrayBufferLike>;
+        time: number;
     } | undefined>;
 }
 /**

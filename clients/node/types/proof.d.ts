@@ -1,6 +1,8 @@
 export { HASH_BYTES };
 export { PROOF_BYTES_MAX };
 export { VerifiedConfig };
+export { isValidTime };
+export { statementTime };
 export { verify };
 export { verifyProof };
 export { write };
@@ -20,6 +22,10 @@ export type Witnesses = {
      */
     isBft: boolean;
     needsSeveralKeys: boolean;
+    /**
+     * The time that their statements prove, if they have one.
+     */
+    time?: number;
 };
 export type Proven = {
     channel: string;
@@ -51,6 +57,16 @@ export type Proven = {
      */
     time?: Date;
     /**
+     * The time by which the orderers had given the transaction its position, if
+     * enough of them state one.
+     */
+    orderedNoLaterThan?: Date;
+    /**
+     * Whether one orderer cannot have backdated that time: the proof is BFT, and so is the
+     * config of the block.
+     */
+    isTimeBft: boolean;
+    /**
      * Whether a user could have made the proof, because the vouching organisations do
      * not define the orderer OU.
      */
@@ -64,6 +80,7 @@ export type Proven = {
  * @property {Identity[]} orderers
  * @property {boolean} isBft Whether that config has the consensus type BFT.
  * @property {boolean} needsSeveralKeys
+ * @property {number} [time] The time that their statements prove, if they have one.
  */
 /**
  * The facts that a valid proof establishes.
@@ -81,6 +98,10 @@ export type Proven = {
  * @property {string} configHash Its header hash. Keys that this config rejects cannot forge a proof with this hash.
  * @property {boolean} disclosesBlock
  * @property {Date} [time] The time that the signer has stated. Orderers do not check it.
+ * @property {Date} [orderedNoLaterThan] The time by which the orderers had given the transaction its position, if
+ * enough of them state one.
+ * @property {boolean} isTimeBft Whether one orderer cannot have backdated that time: the proof is BFT, and so is the
+ * config of the block.
  * @property {boolean} lacksOrdererRole Whether a user could have made the proof, because the vouching organisations do
  * not define the orderer OU.
  */
@@ -104,6 +125,13 @@ declare function verifyProof(proof: Uint8Array, genesis: Uint8Array | string, op
  * @param {Message} file
  */
 declare function write(file: Message): Buffer<ArrayBuffer>;
+/**
+ * Returns 0 if the statement has no time.
+ * @param {Message} signature
+ */
+declare function statementTime(signature: Message): number;
+/** @param {number} millis */
+declare function isValidTime(millis: number): boolean;
 /** A config block of a proof. The constructor trusts it, and `successor` verifies the next one. */
 declare class VerifiedConfig {
     #private;
@@ -129,12 +157,17 @@ declare class VerifiedConfig {
      */
     blockWitnesses(block: Block, lastConfig: number, signed: Message): Witnesses;
     /**
-     * The text that orderers sign, without its last line.
+     * The lines that all orderers sign alike.
      * @param {Message} file @param {Buffer} genesisHash
      */
     statement(file: Message, genesisHash: Buffer): string;
     /** @param {string} statement @param {Message[]} signatures */
-    statementWitnesses(statement: string, signatures: Message[]): Witnesses;
+    statementWitnesses(statement: string, signatures: Message[]): {
+        orderers: Identity[];
+        isBft: boolean;
+        needsSeveralKeys: boolean;
+        time: number | undefined;
+    };
     /**
      * Returns the orderer that made a valid signature of the block.
      * @param {Block} block @param {Buffer} value @param {Buffer} header @param {Buffer} signature
@@ -142,9 +175,9 @@ declare class VerifiedConfig {
     blockSigner(block: Block, value: Buffer, header: Buffer, signature: Buffer): import("./msp.js").Identity | undefined;
     /**
      * Returns the orderer that made a valid signature of the statement.
-     * @param {string} statement @param {Buffer} identity @param {Buffer} signature
+     * @param {string} statement @param {Message} signature
      */
-    statementSigner(statement: string, identity: Buffer, signature: Buffer): import("./msp.js").Identity | undefined;
+    statementSigner(statement: string, signature: Message): import("./msp.js").Identity | undefined;
 }
 /**
  * Like `verifyProof`, but throws a RangeError.

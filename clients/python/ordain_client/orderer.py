@@ -191,8 +191,8 @@ class Orderer:
         # Reading the final status avoids a cancellation, which orderers log.
         return only_block(iter(list(islice(blocks, 2))))
 
-    def sign_statement(self, request: bytes) -> tuple[bytes, bytes] | None:
-        """Returns the orderer's identity and its signature of a statement, or None if it lacks the method."""
+    def sign_statement(self, request: bytes) -> tuple[bytes, bytes, int] | None:
+        """Returns the orderer's identity, its signature of a statement and the time, or None if it lacks the method."""
         try:
             content = next(self._call("/ordain.Proofs/SignStatement", request, SILENCE), b"")
             response = Message(content if len(content) <= STATEMENT_BYTES_MAX else b"")
@@ -204,7 +204,7 @@ class Orderer:
             raise UntrustedError(f"{self.address} sent no statement: {error}") from error
         if not response.bytes(3):
             raise self._deliver_error(response.number(1))
-        return response.bytes(2), response.bytes(3)
+        return response.bytes(2), response.bytes(3), response.number(4)
 
     def _deliver_error(self, status: int) -> ClientError:
         if status == Status.FORBIDDEN and self._is_in_maintenance():

@@ -5,7 +5,7 @@ from __future__ import annotations
 import warnings
 from collections.abc import Iterable, Mapping
 from dataclasses import dataclass, replace
-from datetime import datetime
+from datetime import datetime, timedelta
 from hashlib import sha256
 
 from .certificate import Certificate, subject, unpadded
@@ -14,13 +14,15 @@ from .errors import ClientError
 from .messages import Block, Envelope, Message, encode
 from .msp import GROUPS, ORDERER, Identity, child
 from .signer import transaction_id
-from .transaction import stated_time
+from .transaction import EPOCH, stated_time
 
-MAGIC, MAGIC_2 = b"ordain proof 1\n", b"ordain proof 2\n"
-"""Version 1 starts at the genesis block, and version 2 at a later config."""
+MAGIC, MAGIC_2, MAGIC_3 = b"ordain proof 1\n", b"ordain proof 2\n", b"ordain proof 3\n"
+"""Version 1 starts at the genesis block, and version 2 at a later config. Version 3 has timed statements."""
+TIMES = range(1, 253_370_764_800_000)
+"""The valid times of a statement, in milliseconds since the Unix epoch."""
 PROOF_BYTES_MAX = 256 << 20
 HASH_BYTES = 32
-MALFORMED = "the file is corrupt, or is not a proof of format version 1 or 2"
+MALFORMED = "the file is corrupt, or is not a proof of format version 1, 2 or 3"
 NOT_BFT = "one orderer's key is enough to make the proof: its config is not BFT, or has fewer than four consenters"
 NO_ORDERER_ROLE = (
     "the organisations that vouch for the proof do not define the orderer OU, so any of their users could have made it"
@@ -28,10 +30,11 @@ NO_ORDERER_ROLE = (
 
 # The fields of each message: a number, bytes, a list of bytes, or a list of messages.
 SIGNATURE = {1: bytes, 2: bytes}
+STATEMENT = {1: bytes, 2: bytes, 3: int}
 IDENTIFIER_HEADER, SIGNATURE_HEADER = {1: int, 2: bytes}, {1: bytes, 2: bytes}
 CONFIG = {1: bytes, 2: SIGNATURE, 3: int, 4: bytes, 5: bytes}
 WHOLE_BLOCK = {1: bytes, 2: SIGNATURE, 3: bytes, 4: list, 5: bytes}
-PROOF = {1: CONFIG, 2: int, 3: int, 4: bytes, 5: SIGNATURE, 6: WHOLE_BLOCK, 7: bytes}
+PROOF = {1: CONFIG, 2: int, 3: int, 4: bytes, 5: STATEMENT, 6: WHOLE_BLOCK, 7: bytes}
 
 
 class InvalidProofError(ClientError):
@@ -68,6 +71,10 @@ class Proven:
     """The time that the signer has stated. Orderers do not check it."""
     lacks_orderer_role: bool = False
     """Whether a user could have made the proof, because the vouching organisations do not define the orderer OU."""
+    ordered_no_later_than: datetime | None = None
+    """The time by which the orderers had given the transaction its position, if enough of them state one."""
+    is_time_bft: bool = False
+    """Whether one orderer cannot have backdated that time: the proof is BFT, and so is the config of the block."""
 
 
 def verify_proof(
@@ -115,7 +122,12 @@ def _require(condition: object, reason: str) -> None:
 
 def write(file: Message) -> bytes:
     """The content of the file with this `Proof` message."""
-    return (MAGIC_2 if _starts_later(file) else MAGIC) + _canonical(file, PROOF)
+    magic = MAGIC_3 if any(_times(file)) else MAGIC_2 if _starts_later(file) else MAGIC
+    return magic + _canonical(file, PROOF)
+
+
+def _times(file: Message) -> list[int]:
+    return [Message(one).number(3) for one in file.all(5)]
 
 
 def _starts_later(file: Message) -> bool:
@@ -123,11 +135,12 @@ def _starts_later(file: Message) -> bool:
 
 
 def _read(proof: bytes) -> Message:
-    _require(proof.startswith((MAGIC, MAGIC_2)) and len(proof) <= PROOF_BYTES_MAX, MALFORMED)
+    _require(proof.startswith((MAGIC, MAGIC_2, MAGIC_3)) and len(proof) <= PROOF_BYTES_MAX, MALFORMED)
     file = Message(proof[len(MAGIC) :])
     _require(write(file) == proof and file.all(1) and file.number(2), MALFORMED)
     _require(len(file.all(6)) == (0 if file.all(5) else 1), MALFORMED)
     _require(len(file.bytes(7)) == (HASH_BYTES if _starts_later(file) and file.all(5) else 0), MALFORMED)
+    _require(not any(times := _times(file)) or all(time in TIMES for time in times), MALFORMED)
     first = Message(file.all(1)[0])
     _require(not (first.bytes(1) or first.all(2)), MALFORMED)
     return file
@@ -161,6 +174,8 @@ class _Witnesses:
     is_bft: bool
     """Whether that config has the consensus type BFT."""
     needs_several_keys: bool
+    time: int = 0
+    """The time that their statements prove, or 0."""
 
 
 class VerifiedConfig:
@@ -211,26 +226,28 @@ class VerifiedConfig:
         return witnesses
 
     def statement(self, file: Message, genesis_hash: bytes) -> str:
-        """The text that orderers sign, without its last line."""
+        """The lines that all orderers sign alike."""
         return (
-            f"\0ordain statement 1\ngenesis {genesis_hash.hex()}\nconfig {self.block.hash().hex()}\n"
+            f"genesis {genesis_hash.hex()}\nconfig {self.block.hash().hex()}\n"
             f"block {file.number(2)}\nindex {file.number(3)}\nentry {sha256(file.bytes(4)).hexdigest()}\n"
         )
 
     def statement_witnesses(self, statement: str, signatures: list[bytes]) -> _Witnesses:
         """Verifies the signatures of a statement. A Raft node that only this package rejects must not void the rest."""
         _require(len(signatures) <= self.config.signatures_max, "the statement has too many signatures")
-        signers = []
+        signers, times = [], []
         for one in map(Message, signatures):
-            identity, signature = one.bytes(1), one.bytes(2)
-            signer = self.statement_signer(statement, identity, signature)
-            bare = BareIdentity(b"", Message(identity).bytes(2))
-            if signer or self.is_bft or not _if_signed(bare, _signed_text(statement, identity), signature):
+            signer = self.statement_signer(statement, one)
+            bare = BareIdentity(b"", one.message(1).bytes(2))
+            text = signed_text(statement, one.bytes(1), one.number(3))
+            if signer or self.is_bft or not _if_signed(bare, text, one.bytes(2)):
                 signers.append(signer)
+                times.append(one.number(3))
         witnesses = self._witnesses(signers, "the statement")
         found, needed = len(witnesses.orderers), self.config.keys_for_proof
         _require(found >= needed, f"the statement has {found} of the {needed} required signatures")
-        return witnesses
+        # One of the earliest times is from a correct orderer, so the others cannot backdate the latest of them.
+        return replace(witnesses, time=sorted(times)[needed - 1])
 
     def block_signer(self, block: Block, value: bytes, header: bytes, signature: bytes) -> Identity | None:
         """Returns the orderer that made a valid signature of the block."""
@@ -238,8 +255,9 @@ class VerifiedConfig:
         orderer = self.config.consenter(fields.uint32(1)) if self.is_bft else self._node(fields.bytes(1))
         return _if_signed(orderer, value + header + block.header_bytes(), signature)
 
-    def statement_signer(self, statement: str, identity: bytes, signature: bytes) -> Identity | None:
+    def statement_signer(self, statement: str, signature: Message) -> Identity | None:
         """Returns the orderer that made a valid signature of the statement."""
+        identity = signature.bytes(1)
         if self.is_bft:
             # A node may have renewed the certificate that the config lists.
             key = Certificate(Message(identity).bytes(2)).key
@@ -249,7 +267,7 @@ class VerifiedConfig:
             orderer = self._node(identity)
             if orderer and not self.config.may_sign_blocks([orderer]):
                 return None
-        return _if_signed(orderer, _signed_text(statement, identity), signature)
+        return _if_signed(orderer, signed_text(statement, identity, signature.number(3)), signature.bytes(2))
 
     def _node(self, identity: bytes) -> Identity | None:
         """Returns a member of an orderer organisation, unless its MSP shows that it is not an orderer."""
@@ -266,8 +284,10 @@ class VerifiedConfig:
         return _Witnesses(list(orderers.values()), self.is_bft, self.needs_several_keys)
 
 
-def _signed_text(statement: str, identity: bytes) -> bytes:
-    return f"{statement}signer {sha256(identity).hexdigest()}\n".encode()
+def signed_text(statement: str, identity: bytes, time: int = 0) -> bytes:
+    """The text that one orderer signs. Only version 2 has a time."""
+    version, line = (2, f"time {time}\n") if time else (1, "")
+    return f"\0ordain statement {version}\n{statement}{line}signer {sha256(identity).hexdigest()}\n".encode()
 
 
 def _if_signed(orderer: Identity | None, message: bytes, signature: bytes) -> Identity | None:
@@ -294,6 +314,10 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
             "an organisation that is unverified or uses Idemix needs `ordain verify`"
         )
     roles = [orderer.has_role(ORDERER) for orderer in witnesses.orderers]
+    # The statements repeat the block's time, which is only as strong as the config that has signed the block.
+    # One key can give a config any block number, unless several keys have signed that config too.
+    is_config_bft = ordered_under.needs_several_keys and ordered_under.witnesses.needs_several_keys
+    is_block_bft = ordered_under.block.number < file.number(2) and is_config_bft
     return Proven(
         channel=last.config.channel,
         block=file.number(2),
@@ -308,6 +332,8 @@ def verify(proof: bytes, trusted_hash: bytes) -> Proven:
         discloses_block=bool(file.all(6)),
         time=stated_time(channel_header),
         lacks_orderer_role=not witnesses.is_bft and bool(roles) and not any(roles),
+        ordered_no_later_than=EPOCH + timedelta(milliseconds=witnesses.time) if witnesses.time else None,
+        is_time_bft=bool(witnesses.time) and witnesses.needs_several_keys and is_block_bft,
     )
 
 

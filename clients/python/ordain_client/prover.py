@@ -21,7 +21,7 @@ from .history import SEARCH_TIME_MAX, History
 from .messages import Block, HeaderType, Message, Status, encode
 from .msp import Identity
 from .orderer import SILENCE, Orderer, only_block, seek
-from .proof import HASH_BYTES, PROOF_BYTES_MAX, Proven, VerifiedConfig, verify, write
+from .proof import HASH_BYTES, PROOF_BYTES_MAX, TIMES, Proven, VerifiedConfig, verify, write
 from .transaction import Receipt
 
 NODE_ERRORS = (RefusedError, UnavailableError, UntrustedError)
@@ -164,9 +164,18 @@ class _Prover:
         return b"".join(encode({1: record}) for record in records), last
 
     def _statements(self, file: Message, genesis: Block, last: VerifiedConfig) -> bytes:
-        """Encodes enough valid signatures. Empty if too few orderers can ever sign."""
+        """Encodes enough valid signatures, all with a time or none. Empty if too few orderers can ever sign."""
+        signatures = self._collect(file, genesis, last, accepts_time=True)
+        timed = [one for one in signatures if Message(one).number(3)]
+        untimed = [one for one in signatures if one not in timed]
+        enough = next((kind for kind in (timed, untimed) if len(kind) >= last.config.keys_for_proof), [])
+        if signatures and not enough:
+            enough = self._collect(file, genesis, last, accepts_time=False)
+        return b"".join(encode({5: one}) for one in enough)
+
+    def _collect(self, file: Message, genesis: Block, last: VerifiedConfig, *, accepts_time: bool) -> list[bytes]:
         statement, needed = last.statement(file, genesis.hash()), last.config.keys_for_proof
-        data = encode({1: file.number(2), 2: file.number(3), 3: last.block.number})
+        data = encode({1: file.number(2), 2: file.number(3), 3: last.block.number, 4: int(accepts_time)})
         request = self._chain.signer.envelope(HeaderType.DELIVER_SEEK_INFO, data, secrets.token_bytes(24))
 
         def ask(orderer: Orderer) -> Response:
@@ -174,10 +183,15 @@ class _Prover:
                 response = orderer.sign_statement(request)
             except NODE_ERRORS as error:
                 return error
+            if not response:
+                return None
+            # A signature of any other time then fails verification.
+            millis = response[2] if accepts_time and response[2] in TIMES else 0
+            signature = encode({1: response[0], 2: response[1], 3: millis})
             with suppress(ValueError):
-                if response and (signer := last.statement_signer(statement, *response)):
-                    return {signer.certificate.key: encode({5: encode({1: response[0], 2: response[1]})})}
-            return f"the signature of {orderer.address} is invalid" if response else None
+                if signer := last.statement_signer(statement, Message(signature)):
+                    return {signer.certificate.key: signature}
+            return f"the signature of {orderer.address} is invalid"
 
         def signatures(results: list[Response]) -> dict[bytes, bytes]:
             return {key: value for result in results if isinstance(result, dict) for key, value in result.items()}
@@ -186,11 +200,11 @@ class _Prover:
         responses = gather_blocking(orderers, ask, is_enough=lambda results: len(signatures(results)) >= needed)
         results = list(responses.values())
         if len(valid := signatures(results)) >= needed:
-            return b"".join(valid.values())
+            return list(valid.values())
         # Neither an outage nor faulty members may force the disclosure of the block.
         undecided = sum(isinstance(result, ClientError) and not is_not_found(result) for result in results)
         if len(valid) + undecided < needed and results.count(None) >= min(needed, len(orderers)):
-            return b""
+            return []
         errors = "".join(f"; {result}" for result in results if isinstance(result, str | ClientError))
         raise UnavailableError(f"a proof needs the signatures of {needed} orderers, but {len(valid)} signed{errors}")
 

@@ -31,6 +31,20 @@ def signed_by_first(genesis: Block, entries: list[bytes]) -> Block:
 
 
 class KeysTest(unittest.TestCase):
+    def test_proofs_have_the_times_of_the_sdk(self) -> None:
+        cases = [one for one in json.loads((VECTORS / "proofs/cases.json").read_text()) if "time-" in one["name"]]
+        self.assertTrue(cases)
+        for case in cases:
+            arguments = (VECTORS / f"proofs/{case['name']}.proof").read_bytes(), case["genesis"]
+            with self.subTest(case["name"]):
+                if not (expected := case["proven"]):
+                    self.assertRaises(InvalidProofError, verify_proof, *arguments)
+                    continue
+                proven = verify_proof(*arguments)
+                millis = proven.ordered_no_later_than and round(proven.ordered_no_later_than.timestamp() * 1000)
+                self.assertEqual(millis, expected["ordered_no_later_than"])
+                self.assertEqual(proven.is_time_bft, expected["is_time_bft"])
+
     def test_proofs_get_the_verdicts_of_the_sdk(self) -> None:
         cases = [one for one in json.loads((VECTORS / "proofs/cases.json").read_text()) if "keys-" in one["name"]]
         self.assertTrue(cases)

@@ -5,10 +5,10 @@ use std::collections::BTreeMap;
 use bytes::Bytes;
 use configtx::bft;
 use prost::Message;
-use protos::ConsenterId;
 use protos::der::{self, OCTET_STRING, Reader, SEQUENCE};
 use protos::wire::common::{IdentifierHeader, MetadataSignature};
 use protos::wire::smartbftprotos::{Proposal, Signature, SignedViewData, ViewData};
+use protos::{BlockTime, ConsenterId};
 
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{self, Decision};
@@ -42,10 +42,21 @@ pub fn sign_block(
     nonce: [u8; 24],
     keys: &dyn Keys,
 ) -> Option<Signature> {
+    sign_block_at(proposal, own, nonce, None, keys)
+}
+
+/// Like [`sign_block`], with a time in the signature.
+pub fn sign_block_at(
+    proposal: &Proposal,
+    own: ConsenterId,
+    nonce: [u8; 24],
+    time: Option<BlockTime>,
+    keys: &dyn Keys,
+) -> Option<Signature> {
     let header = IdentifierHeader {
         // Consenter ids in a config are 32-bit.
         identifier: u32::try_from(own.0).unwrap_or(u32::MAX),
-        nonce: Bytes::copy_from_slice(&nonce),
+        nonce: protos::block_time::nonce(&nonce, time),
     };
     let signed = SignedMessage {
         identifier_header: header.encode_to_vec().into(),
@@ -85,8 +96,17 @@ pub fn check_block_signature(
 
 /// Returns the view that a block signature was created for, if its nonce encodes one.
 pub(super) fn signed_view(signature: &Signature) -> Option<u64> {
+    bft::signed_view(&nonce(signature)?)
+}
+
+/// Returns the time in a block signature, if its nonce encodes one.
+pub(super) fn signed_time(signature: &Signature) -> Option<BlockTime> {
+    BlockTime::from_nonce(&nonce(signature)?)
+}
+
+fn nonce(signature: &Signature) -> Option<Bytes> {
     let header = SignedMessage::read(&signature.msg)?.identifier_header;
-    bft::signed_view(&IdentifierHeader::decode(header).ok()?.nonce)
+    Some(IdentifierHeader::decode(header).ok()?.nonce)
 }
 
 /// The field that version 2 of the protocol adds to the signed `OrdererBlockMetadata`.

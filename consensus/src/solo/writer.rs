@@ -98,7 +98,8 @@ impl Writer {
     }
 
     fn create_block(&self, number: BlockNumber, batch: Vec<Envelope>) -> Block {
-        let block = self.support.create_next_block(batch);
+        let mut block = self.support.create_next_block(batch);
+        protos::block_time::propose(&mut block, self.support.now());
         let created_number = block.header.as_ref().map(|header| header.number);
         assert_eq!(
             created_number,

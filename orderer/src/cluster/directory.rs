@@ -154,6 +154,17 @@ impl Directory {
         ids
     }
 
+    /// Returns the milliseconds by which this node's clock is ahead of each peer in `channel` whose clock is known.
+    pub(super) fn clock_leads(&self, channel: &ChannelId) -> Vec<i64> {
+        let channels = self.channels.read();
+        let peers = channels
+            .get(channel)
+            .into_iter()
+            .flat_map(|callers| callers.peers.values());
+        let links = peers.flat_map(|peer| &peer.links).filter_map(Weak::upgrade);
+        links.filter_map(|link| link.shared().clock.lead()).collect()
+    }
+
     /// Formats the consenters of `channel` and their keys for logging.
     pub(super) fn describe(&self, channel: &str) -> String {
         let channels = self.channels.read();

@@ -14,6 +14,7 @@ use std::sync::Arc;
 use std::sync::atomic::{AtomicBool, Ordering};
 use std::time::Duration;
 
+use consensus::MessageKind;
 use futures::StreamExt as _;
 use futures::stream::FuturesUnordered;
 use h2::{Ping, PingPong};
@@ -29,6 +30,7 @@ use tokio::time::Instant;
 use super::LOGGER;
 use super::backoff::DialBackoff;
 use super::client_tls::ClientTls;
+use super::clock::PeerClock;
 use super::counters::Counters;
 use super::dial::{self, Bounds, DialError, NewConnection, Target};
 use super::expiry::Expiry;
@@ -68,6 +70,8 @@ pub(super) struct Shared {
     pub(super) settings: LinkSettings,
     pub(super) counters: Arc<Counters>,
     pub(super) messages: Arc<LogLimiter<String>>,
+    /// Measured only on the link for heartbeats.
+    pub(super) clock: PeerClock,
     /// The last attempt to connect failed.
     pub(super) is_down: AtomicBool,
     /// Like `is_down`, but set only after the first backoff. By then, a fault that affects all links has reached them all.
@@ -116,6 +120,7 @@ impl Link {
             settings: parts.settings,
             counters: parts.counters,
             messages: parts.messages,
+            clock: PeerClock::default(),
             is_down: AtomicBool::new(false),
             is_lost: AtomicBool::new(false),
             connection_changes: parts.connection_changes,
@@ -321,6 +326,7 @@ impl LinkTask {
         let counted = self.shared.connections.count_one();
         let reason = self.use_connection(dialled, tls).await;
         drop(counted);
+        self.shared.clock.forget();
         self.lanes.retain(|lane| !lane.is_closed());
         self.lanes.iter().for_each(|lane| lane.ended(false));
         if started_at.elapsed() >= QUIET_TIME {
@@ -356,6 +362,11 @@ impl LinkTask {
         let mut renewed = pin!(renewed(self.tls.clone(), tls));
         let mut quiet_timer = pin!(tokio::time::sleep(QUIET_TIME));
         let mut is_stable = false;
+        let mut clock = pin!(shared.clock.measure(requests.clone(), &shared.authority));
+        let mut measures_clock = self
+            .lanes
+            .iter()
+            .any(|lane| lane.kind() == MessageKind::Heartbeat);
         self.lanes.retain(|lane| !lane.is_closed());
         let serve = |lane: Arc<Lane>| {
             let session = session.clone();
@@ -374,6 +385,7 @@ impl LinkTask {
                     is_stable = true;
                     self.note_success();
                 }
+                () = clock.as_mut(), if is_stable && measures_clock => measures_clock = false,
                 Some(lane) = self.new_lanes.recv() => {
                     self.lanes.push(Arc::clone(&lane));
                     streams.push(serve(lane));

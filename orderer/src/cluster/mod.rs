@@ -17,6 +17,7 @@
 //! | `refusal` | reasons for closing a stream |
 //! | `directory` | which peers may call for which channel |
 //! | `presence` | which peers have open streams to this node |
+//! | [`clock`] | compares this node's clock with its peers' clocks |
 //! | `transport` | one channel's peers and their lanes |
 //! | `lane` | the queue for one channel, peer and kind |
 //! | `copies` | retransmissions of large BFT messages |
@@ -41,6 +42,7 @@
 mod backoff;
 pub mod catchup;
 mod client_tls;
+pub mod clock;
 mod connections;
 mod copies;
 pub mod counters;
@@ -304,6 +306,11 @@ impl Cluster {
         };
         self.directory
             .select(channel, |caller| self.presence.has_stream_to(caller, &address))
+    }
+
+    /// Returns the milliseconds by which this node's clock is ahead of most other consenters of `channel`.
+    pub(crate) fn clock_lead(&self, channel: &ChannelId) -> Option<i64> {
+        clock::majority_lead(self.directory.clock_leads(channel))
     }
 
     /// Creates the transport that connects a channel to its peers. Dropping the transport closes its streams, and later

@@ -168,7 +168,7 @@ fn initial_stall_timeout(lane: &Lane, link: &Shared) -> Duration {
     }
 }
 
-fn request(authority: &Uri, path: &'static str) -> Request<()> {
+pub(super) fn request(authority: &Uri, path: &'static str) -> Request<()> {
     let mut request = Request::new(());
     *request.method_mut() = Method::POST;
     *request.version_mut() = Version::HTTP_2;

@@ -50,6 +50,11 @@ pub trait ClusterServices: Send + Sync {
         Vec::new()
     }
 
+    /// Returns the milliseconds by which this node's clock is ahead of most other consenters of `channel`, if known.
+    fn clock_lead(&self, _channel: &ChannelId) -> Option<i64> {
+        None
+    }
+
     /// Returns the transport to the other consenters of `channel`.
     fn transport(&self, channel: &ChannelId) -> Arc<dyn Transport>;
 

@@ -22,6 +22,7 @@
 //! | [`node_context`] | [`NodeContext`]: state shared by all channels |
 //! | [`proposals`] | validates other consenters' proposals |
 //! | [`membership`] | whether a config lists this node as a consenter |
+//! | [`clock_skew`] | compares this node's clock with the channel's time |
 //! | [`cluster_services`] | the interface to other orderers |
 //! | [`consenters`] | the node's consenters, created from its settings |
 //! | [`refused`] | committed configs that are not valid successors of the current config |
@@ -32,6 +33,7 @@
 mod block_writer;
 pub mod chain_support;
 pub mod channel_ledger;
+pub mod clock_skew;
 pub mod cluster_services;
 pub mod config_turns;
 pub mod consenters;

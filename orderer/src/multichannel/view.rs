@@ -6,11 +6,12 @@ use std::time::{Duration, Instant};
 
 use arc_swap::ArcSwap;
 use configtx::Bundle;
+use configtx::block_time::stored_block_time;
 use ledger::BlockReader;
 use parking_lot::Mutex;
 use protos::block::{self, Hash};
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, Height, SealedBlock};
+use protos::{BlockNumber, BlockTime, ChannelId, Height, SealedBlock};
 use tokio::sync::watch;
 
 use super::damaged_blocks::DamagedBlocks;
@@ -42,6 +43,7 @@ pub struct View {
     last_block: Arc<Mutex<Instant>>,
     /// The last known result of [`newest_hash`](Self::newest_hash).
     newest_hash: Mutex<Option<(BlockNumber, Hash)>>,
+    newest_block_time: Mutex<Option<BlockTime>>,
     damaged_blocks: Arc<DamagedBlocks>,
     retention: Arc<ChannelRetention>,
 }
@@ -98,7 +100,9 @@ impl View {
             let found = bundle.channel_id().clone();
             return Err(ChannelError::OtherChannel { found });
         }
+        let time = stored_block_time(&newest.block, &bundle);
         let view = Self::under(Arc::new(bundle), reader, node)?;
+        view.note_block_time(time);
         Ok((view, newest))
     }
 
@@ -122,6 +126,7 @@ impl View {
             readers: Arc::default(),
             last_block,
             newest_hash: Mutex::default(),
+            newest_block_time: Mutex::default(),
             retention: ChannelRetention::new(&node.retention, reader.clone()),
             reader,
             damaged_blocks,
@@ -188,6 +193,18 @@ impl View {
         let hash = *self.reader.get(number).ok()??.hash();
         *self.newest_hash.lock() = Some((number, hash));
         Some(hash)
+    }
+
+    /// Returns the time of the newest block that has one, among the ledger's last block at the start and all later ones.
+    pub(super) fn newest_block_time(&self) -> Option<BlockTime> {
+        *self.newest_block_time.lock()
+    }
+
+    /// Records the time of the block that is about to be written.
+    pub(super) fn note_block_time(&self, time: Option<BlockTime>) {
+        if time.is_some() {
+            *self.newest_block_time.lock() = time;
+        }
     }
 
     /// Blocks that cannot be read.

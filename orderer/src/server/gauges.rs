@@ -144,6 +144,9 @@ fn sample_channel(
     counted
         .member(&families.ordain.channels.published_without_vote, &[])
         .set_flag(channel.is_published_without_vote());
+    counted
+        .member(&families.ordain.channels.clock_skew, &[])
+        .set(channel.clock_skew().seconds());
     sample_retention(counted, families, channel, info);
     channel.count_losses();
     let cluster = match &*channel.role() {

@@ -49,6 +49,10 @@ impl ClusterServices for PeerNetwork {
         self.cluster.is_published(config, msp_id)
     }
 
+    fn clock_lead(&self, channel: &ChannelId) -> Option<i64> {
+        self.cluster.clock_lead(channel)
+    }
+
     fn reached_by(&self, channel: &ChannelId, address: &str) -> Vec<ConsenterId> {
         self.cluster.reached_by(channel, address)
     }

@@ -17,7 +17,7 @@ use tower::ServiceExt as _;
 use super::consenter_keys::ConsenterKeys;
 use crate::api::broadcast::Broadcast;
 use crate::api::deliver::{self, Client, Deliver};
-use crate::cluster::{NODE_STEP, STEP, Step};
+use crate::cluster::{NODE_STEP, STEP, Step, clock};
 use crate::codec::{self, ReplyBody};
 use crate::metrics::Call;
 use crate::metrics::grpc::{Method, OpenConnection};
@@ -183,6 +183,7 @@ where
     match (request.uri().path(), step) {
         (STEP, Some(step)) => step.call(request, peer),
         (NODE_STEP, Some(step)) => step.call_node(request, peer),
+        (clock::CLOCK, Some(_)) => clock::respond(),
         (path, _) => {
             let status = Status::unimplemented(format!("unknown method {path}"));
             codec::refusal(&status, Call::unseen())

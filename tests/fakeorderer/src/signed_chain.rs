@@ -14,13 +14,15 @@ use protos::wire::common::{
     ConfigUpdateEnvelope, Envelope, Header, HeaderType, IdentifierHeader, MetadataSignature,
     OrdererAddresses, Orderers, Payload, SignatureHeader,
 };
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, BlockTime, SealedBlock, block, block_time};
 
 /// A chain with four consenters. Appending different blocks to a clone creates a fork, which a single member can do
 /// under Raft.
 #[derive(Clone)]
 pub struct SignedChain {
     pub blocks: Vec<SealedBlock>,
+    /// The time in milliseconds that each consenter signs in the next blocks, or 0 for none. Under Raft, the last one signs.
+    pub times: [u64; 4],
     /// The config to migrate to.
     bft_config: Config,
     migration: Option<BlockNumber>,
@@ -61,6 +63,7 @@ impl SignedChain {
         group.policies.insert("BlockValidation".to_owned(), any_writer);
         Self {
             blocks: vec![genesis(config)],
+            times: [0; 4],
             bft_config,
             migration: None,
             quorum: 3,
@@ -84,6 +87,7 @@ impl SignedChain {
         Self {
             blocks: vec![genesis(config)],
             quorum: quorum(count),
+            times: [0; 4],
             bft_config: self.bft_config.clone(),
             migration: Some(BlockNumber::GENESIS),
             last_config: BlockNumber::GENESIS,
@@ -175,7 +179,7 @@ impl SignedChain {
             let last_config = block::last_config(&block).unwrap();
             let value = block::orderer_metadata_value(last_config, Bytes::new());
             let signatures = (1..=4)
-                .map(|id| raft_signature(id, &value, sealed.header()))
+                .map(|id| raft_signature(id, &value, sealed.header(), 0))
                 .collect();
             block::set_signatures(&mut block, last_config, value, signatures);
             SealedBlock::seal(&block).unwrap()
@@ -200,8 +204,9 @@ impl SignedChain {
         let mut next = block::next(number, tip.hash(), vec![entry]);
         let (header, last_config) = (next.header.clone().unwrap(), self.last_config);
         let value = block::orderer_metadata_value(last_config, Bytes::new());
-        let by_number = |identifier| {
-            let nonce = bft::nonce(0, number.0).to_vec().into();
+        let by_number = |identifier: u32| {
+            let time = BlockTime::from_millis(self.times[identifier as usize - 1]);
+            let nonce = block_time::nonce(&bft::nonce(0, number.0), time);
             let named = IdentifierHeader { identifier, nonce }.encode_to_vec();
             let signed = block::signed_bytes(&value, &named, &header);
             MetadataSignature {
@@ -213,7 +218,7 @@ impl SignedChain {
         let signatures = if self.migration.is_some_and(|migration| migration < number) {
             (1..=self.quorum).map(by_number).collect()
         } else {
-            vec![raft_signature(4, &value, &header)]
+            vec![raft_signature(4, &value, &header, self.times[3])]
         };
         block::set_signatures(&mut next, last_config, value, signatures);
         self.blocks.push(SealedBlock::seal(&next).unwrap());
@@ -251,8 +256,11 @@ fn genesis(config: Config) -> SealedBlock {
     SealedBlock::seal(&genesis).unwrap()
 }
 
-fn raft_signature(id: u32, value: &Bytes, header: &BlockHeader) -> MetadataSignature {
-    let (signer, nonce) = (consenter(id), Bytes::from_static(b"nonce"));
+fn raft_signature(id: u32, value: &Bytes, header: &BlockHeader, millis: u64) -> MetadataSignature {
+    let (signer, nonce) = (
+        consenter(id),
+        block_time::nonce(&[7; 24], BlockTime::from_millis(millis)),
+    );
     let sign = |bytes: &[u8]| signer.sign(bytes).into();
     block::signature(value, header, signer.serialized().clone(), nonce, sign)
 }

@@ -13,13 +13,14 @@ const { transactions } = require('../../../clients/node/lib/transaction.js');
 function proven(proof, genesis, configHash, requireBft) {
   try {
     const options = { configHash, requireBft: requireBft !== undefined };
-    const { data, signer, orderers, time, ...rest } = verifyProof(proof, genesis, options);
+    const { data, signer, orderers, time, orderedNoLaterThan, ...rest } = verifyProof(proof, genesis, options);
     const snakeCase = ([name, value]) => [name.replace(/[A-Z]/g, '_$&').toLowerCase(), value];
     return {
       ...Object.fromEntries(Object.entries(rest).map(snakeCase)),
       data: data.toString('hex'),
       signer: signer.mspId,
       time: time ? Math.floor(time / 1000) : null,
+      ordered_no_later_than: orderedNoLaterThan?.getTime() ?? null,
       orderers: orderers.map(({ mspId }) => mspId),
     };
   } catch (error) {

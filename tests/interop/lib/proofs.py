@@ -7,7 +7,6 @@ import warnings
 from collections.abc import Iterator, Mapping
 from dataclasses import asdict, replace
 from datetime import datetime, timezone
-from hashlib import sha256
 from itertools import product
 from pathlib import Path
 from typing import Any
@@ -25,7 +24,7 @@ from ordain_client.config import ChannelConfig
 from ordain_client.messages import Block, HeaderType, Message, encode
 from ordain_client.msp import GROUPS, POLICIES, VALUES, Organisations, child, children
 from ordain_client.policy import Update
-from ordain_client.proof import MAGIC, PROOF, VerifiedConfig, write
+from ordain_client.proof import MAGIC, PROOF, VerifiedConfig, signed_text, write
 from ordain_client.signer import CURVE_ORDERS, Identity, Signer, read_identity
 from ordain_client.transaction import transactions
 
@@ -61,7 +60,7 @@ WITHOUT_SIGNER = {
     "revoked",
 }
 """Envelopes that Fabric rejects because of their creator or signature."""
-ABOUT_UPDATES = ("principal-", "rule-", "orphan-", "no-orderer-ou", "keys-")
+ABOUT_UPDATES = ("principal-", "rule-", "orphan-", "no-orderer-ou", "keys-", "time-postponed")
 CRYPTO = VECTORS / "ecdsa/crypto"
 NODES = [read_identity("OrdererMSP", one) for one in sorted(CRYPTO.glob("*/ord.vec.test/orderers/o[123].*/msp"))]
 NODE = NODES[0]
@@ -88,6 +87,7 @@ def proven(proof: bytes, genesis: bytes, config_hash: bytes | None = None, requi
         "signer": facts.signer.msp_id,
         "orderers": [orderer.msp_id for orderer in facts.orderers],
         "time": facts.time and int(facts.time.timestamp()),
+        "ordered_no_later_than": facts.ordered_no_later_than and round(facts.ordered_no_later_than.timestamp() * 1000),
     }
 
 
@@ -185,8 +185,8 @@ class History:
         transaction = Signer("bft-four", self.author, b"").envelope(HeaderType.MESSAGE, b"x", b"nonce")
         file = b"".join(encode({1: one}) for one in self._configs) + encode({2: len(self._configs), 4: transaction})
         for node in self._nodes.values():
-            statement = f"{last.statement(Message(file), self.genesis)}signer {sha256(node.creator).hexdigest()}\n"
-            file += encode({5: encode({1: node.creator, 2: node.sign(statement.encode())})})
+            statement = signed_text(last.statement(Message(file), self.genesis), node.creator)
+            file += encode({5: encode({1: node.creator, 2: node.sign(statement)})})
         return write(Message(file)), self.genesis
 
 
@@ -244,7 +244,7 @@ class Verdicts(unittest.TestCase):
             proof, genesis = stored(case)
             magic, body = proof[: len(MAGIC)], proof[len(MAGIC) :]
             altered = [magic + one for one in alterations(Message(body), PROOF)]
-            altered.append(magic.translate(bytes.maketrans(b"12", b"21")) + body)
+            altered.append(magic.translate(bytes.maketrans(b"123", b"211")) + body)
             self.check(proven, [(f"{case['name']} {at}", (one, genesis), None) for at, one in enumerate(altered)])
 
     def test_requirements_reject_raft_and_other_configs(self) -> None:
@@ -312,7 +312,7 @@ class Verdicts(unittest.TestCase):
     def test_statement_of_a_rejected_signer_is_ignored_on_raft(self) -> None:
         (proof, genesis), other = stored(CASES[0]), user(2, "User1")
         file = Message(proof.removeprefix(MAGIC))
-        text = f"{VerifiedConfig(file.message(1)).statement(file, genesis)}signer {sha256(other.creator).hexdigest()}\n"
+        text = signed_text(VerifiedConfig(file.message(1)).statement(file, genesis), other.creator).decode()
         for signed, count, expected in [(text, 1, CASES[0]["proven"]), (text, 64, None), ("another text", 1, None)]:
             surplus = encode({5: encode({1: other.creator, 2: other.sign(signed.encode())})})
             self.check(proven, [(signed, (proof + count * surplus, genesis), expected)])

@@ -13,6 +13,7 @@
 //! | `followers` | responses and reports of nodes that only follow at a published endpoint |
 //! | `leaving` | the saved envelopes of removed consenters and removed channels |
 //! | `wiped` | nodes that lost their data or their log |
+//! | `clocks` | block times under clocks that are skewed or step back |
 //! | `copied` | nodes on copies of their data folders |
 //! | `cutting` | blocks that do not wait for the batch timeout |
 //! | `corrupt_blocks` | corrupt blocks on one disk |
@@ -67,6 +68,7 @@ mod bft_handover;
 mod bft_links;
 mod bft_stalled;
 mod channels;
+mod clocks;
 mod copied;
 mod corrupt_blocks;
 mod corrupt_log;
@@ -285,6 +287,11 @@ fn main() -> ExitCode {
         links::member_fetches_a_large_block_over_slow_links,
         links::raft_member_with_many_connections_is_bounded_and_reconnects,
         links::bft_member_with_many_connections_is_bounded_and_reconnects,
+        clocks::raft_member_that_returns_later_signs_the_leaders_time,
+        clocks::bft_times_stay_within_the_correct_clocks,
+        clocks::raft_time_waits_for_the_clocks_until_maintenance,
+        clocks::bft_time_waits_for_the_clocks_until_maintenance,
+        clocks::solo_time_waits_for_the_clock_until_maintenance,
         proofs::proofs_survive_archiving_new_keys_and_migration,
         proofs::proof_comes_from_the_member_that_has_not_pruned,
         proofs::shared_transaction_id_proves_its_first_use,

@@ -31,7 +31,7 @@ fn prove(cluster: &Cluster, status: i32, nodes: &[usize], selection: &[&str]) ->
 }
 
 /// Creates and verifies a proof.
-fn proven(cluster: &Cluster, selection: &[&str]) -> Value {
+pub(crate) fn proven(cluster: &Cluster, selection: &[&str]) -> Value {
     let printed = prove(cluster, 0, &cluster.all(), selection);
     fs::write(cluster.folder().join("genesis"), cluster.genesis_bytes()).expect("a file");
     let output = cluster.ordain(&["verify", "proof", "--genesis", "genesis", "--json"]);
@@ -83,6 +83,8 @@ pub(crate) async fn proofs_survive_archiving_new_keys_and_migration() {
         assert_eq!(later[fact], first[fact], "{fact}");
     }
     assert_eq!(later["bft"], true);
+    assert_eq!(later["ordered_no_later_than"], first["ordered_no_later_than"]);
+    assert_eq!(later["time_bft"], false);
     assert_eq!(later["discloses_block"], false);
     assert_has(&prove(&cluster, 1, &[2], &[&id]), "needs the signatures of 2");
 }

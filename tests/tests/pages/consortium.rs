@@ -19,8 +19,8 @@ fn tutorial_continues_with_an_external_ca() {
 
 fn follow(page: &str) {
     let mut text = page.to_owned();
-    for address in ["127.0.0.1:7050", "127.0.0.1:7060", "127.0.0.1:7070"] {
-        text = text.replace(address, &free_address());
+    for port in [7050, 7060, 7070, 7110, 7120, 7130, 7140, 7150] {
+        text = text.replace(&format!("127.0.0.1:{port}"), &free_address());
     }
     let folder = tempfile::tempdir().expect("a temporary directory");
     let mut shell = Shell::start(folder.path(), &[]);

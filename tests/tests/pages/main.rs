@@ -21,6 +21,7 @@ mod nodes;
 mod operations;
 mod peers;
 mod plans;
+mod recipes;
 mod recovery;
 mod relay;
 mod replacement;

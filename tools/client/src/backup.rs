@@ -82,6 +82,8 @@ pub struct BlockCopy {
     file: File,
     /// Offset after the last complete record.
     end: u64,
+    /// Offset of each complete record.
+    offsets: Vec<u64>,
     newest: Option<SealedBlock>,
     verifier: Option<ChainVerifier>,
     /// The bytes after `end`, without trailing zeros.
@@ -139,9 +141,15 @@ impl BlockCopy {
 
     /// Like [`open_from`](Self::open_from), but never changes the file, and fails unless it can be restored.
     pub fn verify(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
+        let copy = Self::read_only(path, first, configs)?;
+        copy.check_complete()?;
+        Ok(copy)
+    }
+
+    /// Like [`verify`](Self::verify), but accepts a file that ends within a record.
+    pub fn read_only(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
         let mut copy = Self::unread(path, File::open(path), first, configs)?;
         copy.read()?;
-        copy.check_complete()?;
         Ok(copy)
     }
 
@@ -167,6 +175,7 @@ impl BlockCopy {
                 path,
                 file,
                 end: 0,
+                offsets: Vec::new(),
                 newest: None,
                 verifier: None,
                 tail: Vec::new(),
@@ -190,17 +199,21 @@ impl BlockCopy {
 
     /// Returns the header hash of a block in the copy.
     pub fn hash_of(&self, number: BlockNumber) -> Result<Option<Hash>, CopyError> {
-        if let Some(newest) = self.newest().filter(|newest| newest.number() == number) {
-            return Ok(Some(*newest.hash()));
-        }
-        let mut offset = 0;
-        while let Record::Complete(block, next) = self.record(offset, self.end)? {
-            if block.number() == number {
-                return Ok(Some(*block.hash()));
+        Ok(self.block(number)?.map(|block| *block.hash()))
+    }
+
+    /// Returns a block of the copy.
+    pub fn block(&self, number: BlockNumber) -> Result<Option<SealedBlock>, CopyError> {
+        let index = number.0.checked_sub(self.first.0);
+        let Some(offset) = index.and_then(|index| self.offsets.get(usize::try_from(index).ok()?)) else {
+            return Ok(None);
+        };
+        match self.record(*offset, self.end)? {
+            Record::Complete(block, _) => Ok(Some(block)),
+            Record::Incomplete | Record::Malformed => {
+                Err(self.broken("it has changed since it was verified"))
             }
-            offset = next;
         }
-        Ok(None)
     }
 
     /// Size in bytes.
@@ -243,6 +256,7 @@ impl BlockCopy {
         self.check_complete()?;
         let record = block_file::record(&decoded);
         self.file.write_all_at(&record, self.end)?;
+        self.offsets.push(self.end);
         self.end += record.len() as u64;
         self.newest = Some(block.clone());
         Ok(())
@@ -293,6 +307,7 @@ impl BlockCopy {
                 return Err(self.broken(format_args!("expected block {expected}, found block {found}")));
             }
             self.verify_next(&block).map_err(|error| self.broken(error))?;
+            self.offsets.push(self.end);
             (self.end, self.newest) = (next, Some(block));
         };
         if self.end < len {

@@ -14,6 +14,7 @@
 //! | [`configtx_yaml`] | genesis blocks and organisations from configtx.yaml |
 //! | [`administrators`] | the administrators' identities that belong to a connection file |
 //! | [`backup`] | an incrementally updated copy of a channel's blocks in a file |
+//! | [`timeline`] | the block at which a date begins |
 //! | [`config_edit`] | functions that edit a channel's config |
 //! | [`config_change`] | human-readable descriptions of config changes |
 //! | [`config_update`] | creating, signing, submitting and awaiting config updates |
@@ -54,5 +55,6 @@ pub mod operations;
 pub mod removal;
 pub mod retention;
 pub mod status;
+pub mod timeline;
 
 pub use sdk::{Address, ConnectionFile};

@@ -2,12 +2,12 @@
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
+use client::timeline::format_time;
 use jiff::Timestamp;
 use prost::Message as _;
 use protos::envelope::Opened;
 use protos::wire::common::{ChannelHeader, HeaderType};
 use protos::wire::msp::SerializedIdentity;
-use protos::{SealedBlock, block};
 use sdk::blocks::{OpenedBlock, OpenedEntry};
 use serde::Serialize;
 
@@ -17,6 +17,8 @@ const PREVIEW_CHARS: usize = 60;
 #[derive(Debug, Serialize)]
 pub(super) struct BlockView {
     number: u64,
+    /// The time that the orderers have signed, or null if it is unknown.
+    time: Option<String>,
     hash: String,
     previous_hash: String,
     data_hash: String,
@@ -60,6 +62,7 @@ impl BlockView {
         };
         Self {
             number: sealed.number().0,
+            time: time(opened, verified),
             hash: hex::encode(sealed.hash()),
             previous_hash: hex::encode(sealed.previous_hash()),
             data_hash: hex::encode(&sealed.header().data_hash),
@@ -82,25 +85,31 @@ pub(super) fn table(opened: &OpenedBlock, verified: bool) -> String {
         };
         EnvelopeView::without_data(entry, envelope).line(&preview)
     });
-    let lines: Vec<_> = [head(&opened.block, verified)].into_iter().chain(lines).collect();
+    let lines: Vec<_> = [head(opened, verified)].into_iter().chain(lines).collect();
     lines.join("\n")
 }
 
 /// Formats the block's summary line.
-pub(super) fn head(sealed: &SealedBlock, verified: bool) -> String {
-    let data = sealed.decode().unwrap_or_default().data.unwrap_or_default();
-    let what = if block::is_config_data(&data) {
+pub(super) fn head(opened: &OpenedBlock, verified: bool) -> String {
+    let sealed = &opened.block;
+    let what = if opened.is_config {
         "config".to_owned()
     } else {
-        cli::output::counted(data.data.len(), "envelope")
+        cli::output::counted(opened.entries.len(), "envelope")
     };
+    let time = time(opened, verified).unwrap_or_else(|| "time unknown".to_owned());
     let verdict = if verified { "verified" } else { "not verified" };
     format!(
-        "block {:<6} {what:<14} {:>9} bytes  {}  {verdict}",
+        "block {:<6} {what:<14} {:>9} bytes  {}  {verdict}  {time}",
         sealed.number().0,
         sealed.bytes().len(),
         hex::encode(&sealed.hash()[..8])
     )
+}
+
+/// Only verified signatures prove a time.
+fn time(opened: &OpenedBlock, verified: bool) -> Option<String> {
+    verified.then(|| opened.time()).flatten().map(format_time)
 }
 
 impl EnvelopeView {
@@ -171,6 +180,7 @@ fn preview(data: &[u8]) -> String {
 #[cfg(test)]
 mod tests {
     use configtx::Bundle;
+    use protos::SealedBlock;
 
     use super::*;
     use crate::testing::signer;
@@ -211,7 +221,7 @@ mod tests {
         let text = table(&hello, true);
         assert!(text.starts_with("block 7") && text.contains("verified"), "{text}");
         assert!(text.contains("Org1MSP") && text.ends_with("hello"), "{text}");
-        assert_eq!(text.lines().next(), Some(head(&hello.block, true).as_str()));
+        assert_eq!(text.lines().next(), Some(head(&hello, true).as_str()));
         assert!(table(&block(&[0xff, 1, 2]), true).ends_with("(3 bytes)"));
     }
 

@@ -1,6 +1,7 @@
 //! `ordain verify`
 
 use std::path::{Path, PathBuf};
+use std::time::SystemTime;
 
 use base64::Engine as _;
 use base64::engine::general_purpose::STANDARD;
@@ -107,7 +108,7 @@ pub(super) fn warn_if_weak(proven: &Proven) {
     }
 }
 
-fn genesis_hash(argument: &Path) -> Result<Hash, Failure> {
+pub(super) fn genesis_hash(argument: &Path) -> Result<Hash, Failure> {
     let is_genesis = |block: &SealedBlock| block.number() == BlockNumber::GENESIS;
     block_hash(argument, is_genesis, "genesis", GENESIS_HINT)
 }
@@ -154,7 +155,8 @@ fn text(proven: &Proven) -> String {
         ("transaction", proven.tx_id.to_string()),
         ("signer", name(&proven.signer)),
     ];
-    rows.extend(time(proven).map(|time| ("time", format!("{time}, according to the signer"))));
+    rows.extend(time(proven.time).map(|time| ("time", format!("{time}, according to the signer"))));
+    rows.push(("ordered", ordered(proven)));
     rows.extend(
         proven
             .orderers
@@ -187,6 +189,16 @@ fn text(proven: &Proven) -> String {
     format!("the proof is valid\n{}", lines.join("\n"))
 }
 
+fn ordered(proven: &Proven) -> String {
+    match time(proven.ordered_no_later_than) {
+        Some(time) if proven.is_time_bft => {
+            format!("no later than {time}, by the clocks of more BFT members than may be faulty")
+        }
+        Some(time) => format!("no later than {time}, by one orderer's clock"),
+        None => "at an unknown time".to_owned(),
+    }
+}
+
 fn trust(proven: &Proven) -> &'static str {
     if proven.orderers.is_empty() {
         "hashes link the block to the trusted config"
@@ -207,8 +219,8 @@ fn escaped(text: &str) -> String {
         .replace("\\'", "'")
 }
 
-fn time(proven: &Proven) -> Option<String> {
-    Some(jiff::Timestamp::try_from(proven.time?).ok()?.to_string())
+fn time(time: Option<SystemTime>) -> Option<String> {
+    Some(jiff::Timestamp::try_from(time?).ok()?.to_string())
 }
 
 fn to_json(proven: &Proven) -> Value {
@@ -219,7 +231,9 @@ fn to_json(proven: &Proven) -> Value {
         "index": proven.index,
         "tx_id": proven.tx_id.to_string(),
         "signer": signer(&proven.signer),
-        "time": time(proven),
+        "time": time(proven.time),
+        "ordered_no_later_than": time(proven.ordered_no_later_than),
+        "time_bft": proven.is_time_bft,
         "payload": std::str::from_utf8(&proven.data).ok(),
         "payload_base64": STANDARD.encode(&proven.data),
         "orderers": proven.orderers.iter().map(signer).collect::<Vec<_>>(),

@@ -1,5 +1,7 @@
 //! Uses a channel whose first node serves invalid or foreign blocks, or sends false refusals.
 
+#[path = "faulty_node/dates.rs"]
+mod dates;
 mod program;
 
 use std::fs;

@@ -234,8 +234,9 @@ impl BftCore {
     }
 
     fn advance_round(&mut self, ctx: &mut Step<'_>) -> bool {
+        let time = || self.times.next(&self.ledger, self.members.config());
         self.round
-            .vote(self.snapshot(), &self.members, &mut self.log, ctx)
+            .vote(self.snapshot(), &self.members, &mut self.log, time, ctx)
             || self.decide(ctx)
     }
 

@@ -25,6 +25,7 @@
 
 use std::time::Duration;
 
+use configtx::block_time::Clock;
 use protos::BlockNumber;
 use protos::wire::common::Block;
 
@@ -62,6 +63,7 @@ mod step;
 mod sync;
 #[cfg(test)]
 mod tests;
+mod times;
 mod verifier;
 mod view_change;
 mod view_timeout;
@@ -104,6 +106,7 @@ use shutdown::Shutdown;
 use silence::Silence;
 use step::{Step, ticks};
 use sync::Synchronizer;
+use times::Times;
 use verifier::Verifier;
 use view_change::{Complaints, ViewChanger};
 
@@ -123,6 +126,7 @@ pub struct BftCore {
     batcher: Batcher,
     verifier: Verifier,
     round: Round,
+    times: Times,
     views: ViewChanger,
     new_view: NewViewExchange,
     monitor: Monitor,
@@ -168,6 +172,7 @@ impl BftCore {
             batcher: Batcher::new(start.batch_interval_max),
             verifier: Verifier::default(),
             round: Round::new(replay.accepted, start.seed, &limits),
+            times: Times::default(),
             views: ViewChanger::new(replay.running, replay.current),
             new_view: NewViewExchange::default(),
             monitor: Monitor::default(),
@@ -202,6 +207,11 @@ impl BftCore {
             self.now += u64::from(matches!(event, Event::Tick));
             self.run(keys, actions, |core, ctx| core.handle(event, ctx));
         }
+    }
+
+    /// Sets the wall-clock time of the following events. It is only signed, and never decides a step of the protocol.
+    pub fn set_clock(&mut self, clock: Option<Clock>) {
+        self.times.set_clock(clock);
     }
 
     /// Returns the saved envelopes that have left this member since the last call.

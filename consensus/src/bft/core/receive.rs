@@ -67,6 +67,7 @@ impl BftCore {
             }
             Content::Commit(vote) => {
                 let (at, is_assist) = (Position::new(vote.view, vote.seq), vote.assist);
+                self.times.receive(from, &vote, config);
                 if !self.round.receive_commit(state, from, vote) && !is_assist {
                     self.assist(from, at, ctx);
                 }

@@ -8,9 +8,9 @@
 //! can show each member a different valid `NewView`. Without the Prepares, members could then lock on different proposals in
 //! one view, and no later view could tell which of them may be decided.
 
-use protos::ConsenterId;
 use protos::wire::smartbftprotos::message::Content;
 use protos::wire::smartbftprotos::{Commit, PrePrepare, Prepare, Proposal, Signature};
+use protos::{BlockTime, ConsenterId};
 
 use super::Notice;
 use super::accepted::{AcceptedProposal, Lock, Phase};
@@ -23,7 +23,7 @@ use crate::bft::Limits;
 use crate::bft::options::BftConfig;
 use crate::bft::proposal::{Decision, ProposalSummary, view_metadata};
 use crate::bft::records::Record;
-use crate::bft::signature::{check_block_signature, sign_block, signed_view};
+use crate::bft::signature::{check_block_signature, sign_block_at, signed_view};
 use crate::support::Keys;
 
 /// Ticks to wait before sending the Commit for a proposal that a new view finishes. Fabric members accept the Commit
@@ -205,12 +205,13 @@ impl Round {
         self.accepted = Some(accepted);
     }
 
-    /// Logs or sends the next vote. Returns false if none is due.
+    /// Logs or sends the next vote. Returns false if none is due. `time` returns the time for a block signature.
     pub(super) fn vote(
         &mut self,
         state: Snapshot,
         members: &Membership,
         log: &mut Log,
+        time: impl FnOnce() -> Option<BlockTime>,
         ctx: &mut Step<'_>,
     ) -> bool {
         let is_finishing = self.is_finishing(state);
@@ -219,7 +220,7 @@ impl Round {
         };
         match accepted.phase {
             Phase::LoggingProposal(_) => self.send_prepare(state, members, log, ctx),
-            Phase::Preparing => self.log_commit(state, members.config(), log, ctx),
+            Phase::Preparing => self.log_commit(state, members.config(), log, time, ctx),
             Phase::LoggingCommit(write) => {
                 let delay = FINISH_DELAY_TICKS.min(ticks(members.config().view_change_timeout / 4));
                 if is_finishing && ctx.now < accepted.sent_at + delay || !log.is_durable(write) {
@@ -260,7 +261,14 @@ impl Round {
     }
 
     /// Signs and logs the Commit once a quorum has prepared the proposal.
-    fn log_commit(&mut self, state: Snapshot, config: &BftConfig, log: &mut Log, ctx: &mut Step<'_>) -> bool {
+    fn log_commit(
+        &mut self,
+        state: Snapshot,
+        config: &BftConfig,
+        log: &mut Log,
+        time: impl FnOnce() -> Option<BlockTime>,
+        ctx: &mut Step<'_>,
+    ) -> bool {
         let Some(accepted) = &mut self.accepted else {
             return false;
         };
@@ -273,7 +281,7 @@ impl Round {
             return false;
         }
         let nonce = self.nonces.next(for_view);
-        let Some(signature) = sign_block(&accepted.proposal, state.own, nonce, ctx.keys) else {
+        let Some(signature) = sign_block_at(&accepted.proposal, state.own, nonce, time(), ctx.keys) else {
             return false;
         };
         let commit = Commit {

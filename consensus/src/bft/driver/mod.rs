@@ -26,6 +26,7 @@ use std::sync::atomic::Ordering;
 use std::time::Duration;
 
 use bytes::Bytes;
+use configtx::block_time::Clock;
 use futures::stream::StreamExt;
 use protos::ConsenterId;
 use tokio::task::yield_now;
@@ -193,6 +194,9 @@ impl Driver {
 
     /// Passes an event to the core, and executes the resulting actions.
     fn step(&mut self, event: Event) {
+        let support = &self.io.support;
+        let clock = support.now().map(|now| Clock::new(now, &support.config()));
+        self.core.set_clock(clock);
         self.core.step(event, &*self.io.support, &mut self.actions);
         self.io.report(self.core.take_exits());
         self.execute_actions();

@@ -6,7 +6,7 @@ use std::collections::VecDeque;
 use bytes::Bytes;
 use prost::Message as _;
 use protos::block::{self, header_hash};
-use protos::{BlockNumber, Envelope};
+use protos::{BlockNumber, BlockTime, Envelope, block_time};
 
 use super::Event;
 use super::apply::Link;
@@ -19,6 +19,15 @@ pub struct BlockJob {
     term: u64,
     previous: Link,
     entries: Vec<Bytes>,
+    time: Option<BlockTime>,
+}
+
+impl BlockJob {
+    /// Sets the time that the log entry proposes for the block. The driver reads it from its clock.
+    #[must_use]
+    pub fn at(self, time: Option<BlockTime>) -> Self {
+        Self { time, ..self }
+    }
 }
 
 /// The result of a [`BlockJob`].
@@ -38,7 +47,8 @@ impl BuildJob for BlockJob {
 
     fn run(self) -> Event {
         let number = self.previous.number.next();
-        let block = block::next(number, &self.previous.hash, self.entries);
+        let mut block = block::next(number, &self.previous.hash, self.entries);
+        block_time::propose(&mut block, self.time);
         let hash = block.header.as_ref().map_or_default(header_hash);
         Event::Built(BuiltBlock {
             term: self.term,
@@ -106,6 +116,7 @@ impl BlockQueue {
             term: self.term,
             previous: self.link,
             entries,
+            time: None,
         })
     }
 

@@ -51,7 +51,7 @@ impl Driver {
             Action::Send { to, kind, message } => self.send(to, kind, message),
             Action::Forward { to, message } => self.forward(to, message),
             Action::OpenStreams => self.io.transport.open_streams(),
-            Action::Build(job) => self.io.builds.start(job),
+            Action::Build(job) => self.io.builds.start(job.at(self.io.support.now())),
             Action::SetPeers(peers) => {
                 self.peers.clone_from(&peers);
                 self.io.transport.set_peers(peers);

@@ -2,13 +2,15 @@
 
 use std::sync::Arc;
 
+use configtx::Bundle;
+use configtx::block_time::block_time;
 use identity::SigningIdentity;
 use node_api::statement::{Statement, StatementRequest, StatementResponse};
 use prost::Message as _;
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::Status as WireStatus;
 use protos::wire::orderer::{SeekInfo, SeekOldest, SeekPosition, seek_info, seek_position};
-use protos::{BlockNumber, SealedBlock, block};
+use protos::{BlockNumber, BlockTime, SealedBlock, block};
 
 use super::seek::{BlockSink, NoBlock, Seek};
 use crate::codec;
@@ -26,7 +28,7 @@ pub(super) fn seek_info() -> SeekInfo {
     }
 }
 
-/// Sends the signature. Reads three blocks, one at a time.
+/// Sends the signature. Reads up to five blocks, one at a time.
 pub(super) async fn send(
     seek: &mut Seek,
     request: StatementRequest,
@@ -39,6 +41,11 @@ pub(super) async fn send(
     let genesis = *seek.read_one(BlockNumber::GENESIS, sink).await?.hash();
     let config = *seek.read_one(BlockNumber(request.config), sink).await?.hash();
     let block = seek.read_one(BlockNumber(request.block), sink).await?;
+    let signed_under = if request.accepts_time {
+        config_before(seek, &block, sink).await
+    } else {
+        None
+    };
     let signing = tokio::task::spawn_blocking(move || {
         let _permit = permit;
         let statement = Statement {
@@ -47,6 +54,7 @@ pub(super) async fn send(
             block: request.block,
             index: request.index,
             entry: entry_hash(&block, request)?,
+            time: signed_under.and_then(|config| time(&block, &config)),
         };
         sign(&statement, &identity)
     });
@@ -55,6 +63,21 @@ pub(super) async fn send(
         .replies
         .send_messages(codec::framed(&response.encode_to_vec()), 1)
         .await?)
+}
+
+/// Returns the config block that applies before `block`. If it cannot be read, the statement has no time.
+async fn config_before(seek: &Seek, block: &SealedBlock, sink: BlockSink<'_>) -> Option<SealedBlock> {
+    let mut number = block.last_config().ok()?;
+    if number == block.number() {
+        let previous = BlockNumber(number.0.checked_sub(1)?);
+        number = seek.read_one(previous, sink).await.ok()?.last_config().ok()?;
+    }
+    seek.read_one(number, sink).await.ok()
+}
+
+fn time(block: &SealedBlock, config: &SealedBlock) -> Option<BlockTime> {
+    let config = Bundle::from_block(&config.decode().ok()?).ok()?;
+    block_time(&block.decode().ok()?, &config)
 }
 
 fn entry_hash(block: &SealedBlock, request: StatementRequest) -> Result<Hash, WireStatus> {
@@ -76,6 +99,7 @@ fn sign(statement: &Statement, identity: &SigningIdentity) -> Result<StatementRe
     Ok(StatementResponse {
         signer,
         signature: signature.map_err(|_| WireStatus::ServiceUnavailable)?.into(),
+        time: statement.time.map_or(0, BlockTime::millis),
         ..StatementResponse::default()
     })
 }

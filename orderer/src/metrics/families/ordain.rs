@@ -47,6 +47,7 @@ pub struct ChannelFamilies {
     /// Whether the channel does not accept this node's MSP id or certificate.
     pub identity_refused: Family<Gauge>,
     pub published_without_vote: Family<Gauge>,
+    pub clock_skew: Family<Gauge>,
     pub first_block: Family<Gauge>,
     pub archived_height: Family<Gauge>,
     pub archive_missing: Family<Gauge>,
@@ -102,6 +103,12 @@ impl ChannelFamilies {
             published_without_vote: registry.gauges(
                 "ordain.channel_published_without_vote",
                 "1 while this node only follows the channel, although the config publishes its endpoint.",
+                CHANNEL,
+            ),
+            clock_skew: registry.gauges(
+                "ordain.channel_clock_skew_seconds",
+                "Seconds by which this node's clock is ahead of most other consenters. Negative if it is behind \
+                 them, or behind the time of the newest block.",
                 CHANNEL,
             ),
             identity_refused: registry.gauges(

@@ -4,11 +4,9 @@ use bytes::Bytes;
 use consensus::ConsenterMetadata;
 use identity::SigningIdentity;
 use protos::block::{self, SealError};
+use protos::block_time::{self, NONCE_BYTES};
 use protos::wire::common::{Block, MetadataSignature};
 use protos::{BlockNumber, SealedBlock};
-
-/// Length in bytes of the nonce in each block signature's header.
-const NONCE_BYTES: usize = 24;
 
 /// A block that only needs the signature over [`message`](Self::message).
 pub(super) struct UnsignedBlock {
@@ -25,11 +23,11 @@ impl UnsignedBlock {
         metadata: ConsenterMetadata,
         last_config: BlockNumber,
         identity: &SigningIdentity,
-        nonce: &[u8; NONCE_BYTES],
+        nonce: Bytes,
     ) -> Result<Self, SealError> {
         let header = block.header.as_ref().ok_or(SealError::NoHeader)?;
         let value = block::orderer_metadata_value(last_config, metadata.0);
-        let (creator, nonce) = (identity.serialized().clone(), Bytes::copy_from_slice(nonce));
+        let creator = identity.serialized().clone();
         let signature = block::signature(&value, header, creator, nonce, |_| Bytes::new());
         Ok(Self {
             message: block::signed_bytes(&value, &signature.signature_header, header),
@@ -64,6 +62,7 @@ pub fn seal(
     identity: &SigningIdentity,
     nonce: &[u8; NONCE_BYTES],
 ) -> Result<SealedBlock, SealError> {
+    let nonce = block_time::nonce(nonce, block_time::proposed(&block));
     let unsigned = UnsignedBlock::new(block, metadata, last_config, identity, nonce)?;
     let signature = identity.sign(unsigned.message());
     unsigned.seal(signature)

@@ -4,12 +4,13 @@ use std::sync::Arc;
 use std::time::{Duration, Instant};
 
 use configtx::Bundle;
+use configtx::block_time::{Clock, stored_block_time};
 use consensus::{ConsenterMetadata, WriteError};
 use ledger::{AppendError, BlockStore, SyncError};
 use protos::block::{SealError, header_hash};
 use protos::status::IDENTITY_REFUSED;
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, SealedBlock};
+use protos::{BlockNumber, BlockTime, ChannelId, SealedBlock, block_time};
 use tokio::sync::oneshot;
 
 use super::sealing::UnsignedBlock;
@@ -260,19 +261,37 @@ impl StoreWriter {
             } => {
                 // A config block is signed under the preceding config.
                 let may_sign = self.may_sign;
+                let time = match metadata {
+                    Some(_) => self.time_to_sign(&block),
+                    None => self.signed_time(&block),
+                };
+                self.view.note_block_time(time);
                 let config = is_config.then(|| self.next_config(&block)).transpose()?;
                 let rules = config.map(|config| self.advance(number, config)).transpose()?;
                 if let Some(rules) = &rules {
                     self.node.log_refused_signer(rules.bundle());
                 }
-                let draft = self.draft(block, metadata, may_sign);
+                let draft = self.draft(block, metadata, may_sign, time);
                 Ok((draft.map_err(|error| write_error(number, &error))?, rules))
             }
             QueuedBlock::Fetched { block, config } => {
+                let time = block.decode().ok().and_then(|block| self.signed_time(&block));
+                self.view.note_block_time(time);
                 let rules = config.map(|config| self.advance(number, config)).transpose()?;
                 Ok((Draft::Sealed(block), rules))
             }
         }
+    }
+
+    /// Returns the leader's time, unless the previous block's is later (`docs/spec/time.md` §3). This node's own clock
+    /// never counts, because the block may have waited in the log for days.
+    fn time_to_sign(&self, block: &Block) -> Option<BlockTime> {
+        let clock = Clock::new(block_time::proposed(block)?, self.newest.as_ref()?.bundle());
+        Some(clock.time_after(self.view.newest_block_time()))
+    }
+
+    fn signed_time(&self, block: &Block) -> Option<BlockTime> {
+        stored_block_time(block, self.newest.as_ref()?.bundle())
     }
 
     fn draft(
@@ -280,12 +299,14 @@ impl StoreWriter {
         block: Block,
         metadata: Option<ConsenterMetadata>,
         may_sign: bool,
+        time: Option<BlockTime>,
     ) -> Result<Draft, SealError> {
         match metadata {
             None => SealedBlock::seal(&block).map(Draft::Sealed),
             Some(metadata) if may_sign => {
                 let identity = &self.node.identity;
-                UnsignedBlock::new(block, metadata, self.last_config, identity, &rand::random())
+                let nonce = block_time::nonce(&rand::random(), time);
+                UnsignedBlock::new(block, metadata, self.last_config, identity, nonce)
                     .map(|block| Draft::Unsigned(Box::new(block)))
             }
             Some(_) => Ok(Draft::Refused(Anchor {

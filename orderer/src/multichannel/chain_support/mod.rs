@@ -28,6 +28,7 @@ use protos::{ChannelId, Height};
 
 use super::LOGGER;
 use super::channel_ledger::ChannelLedger;
+use super::clock_skew::ClockSkew;
 use super::health::{Health, HealthCell};
 use super::join_files::JoinFiles;
 use super::membership::ConfiguredRole;
@@ -35,6 +36,7 @@ use super::node_context::NodeContext;
 use super::refused::RefusedConfig;
 use super::saved;
 use super::view::{ChannelError, View};
+use crate::cluster::clock::now_millis;
 use crate::cluster::onboarding::JoinBlock;
 use crate::processor::{ProcessError, Rules};
 
@@ -261,6 +263,15 @@ impl ChainSupport {
             |config: Arc<configtx::Bundle>| node.cluster.is_published(&config, node.identity.msp_id());
         matches!(&*self.role(), ChannelRole::Follower { reason, .. } if reason.is_some() || !node.system.exists())
             && self.newest_config().is_some_and(is_published)
+    }
+
+    pub(crate) fn clock_skew(&self) -> ClockSkew {
+        let newest_block = self.view.as_ref().and_then(|view| view.newest_block_time());
+        ClockSkew::new(
+            self.node.cluster.clock_lead(self.id()),
+            newest_block,
+            now_millis(),
+        )
     }
 
     /// Returns the consenters of the current config, in order; `None` if the consensus type has no members.

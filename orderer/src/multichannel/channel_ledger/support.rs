@@ -15,7 +15,7 @@ use futures::FutureExt as _;
 use futures::future::BoxFuture;
 use logging::Excerpt;
 use protos::wire::common::Block;
-use protos::{BlockNumber, ChannelId, ConfigSeq, ConsenterId, Envelope, Height, block};
+use protos::{BlockNumber, BlockTime, ChannelId, ConfigSeq, ConsenterId, Envelope, Height, block};
 
 use super::ChannelLedger;
 use crate::cluster::catchup::Appender;
@@ -167,6 +167,10 @@ impl ConsenterSupport for ChannelLedger {
 
     fn first_unpruned(&self) -> BlockNumber {
         self.view.reader().first()
+    }
+
+    fn now(&self) -> Option<BlockTime> {
+        BlockTime::from_clock(SystemTime::now())
     }
 
     fn has_readers(&self) -> bool {

@@ -243,6 +243,7 @@ fn channels(manager: &Arc<Manager>) -> Vec<ChannelFacts> {
                 .map(|view| configtx::maintenance::stops_clients(view.rules().bundle().orderer())),
             identity_refusal: channel.identity_refusal(),
             is_published_without_vote: channel.is_published_without_vote(),
+            clock_skew: channel.clock_skew(),
             damaged: view.and_then(|view| view.damaged_blocks().report()),
             info: participation.channel(name)?,
         })

@@ -181,6 +181,7 @@ fn assert_blocks(scrape: &Scrape, height: f64) {
     assert_eq!(channel("participation_status"), 1.0);
     for idle in [
         "ordain_channel_quarantined",
+        "ordain_channel_clock_skew_seconds",
         "ordain_channel_damaged",
         "ordain_channel_identity_refused",
         "ordain_channel_published_without_vote",

@@ -10,7 +10,7 @@ use crate::status::{ChannelStatus, ClusterStatus, Implementation, NodeStatus};
 
 const NOT_A_MEMBER: &str = "the channel does not accept this node's identity. If its organisation is not admitted yet, wait for the \
      admission; if it was removed, run ordain channel remove; otherwise check the node's enrolment certificate";
-/// Clock skew above this value causes a warning. Such skew does not affect the cluster, but makes logs hard to compare.
+/// Clock skew above this value causes a warning. Such skew does not stop the cluster, but makes block times inexact.
 const CLOCK_MS_FEW: i64 = 2_000;
 /// Clock skew above this value makes requests fail. The time window for Deliver requests is 15 minutes by default.
 const CLOCK_MS_MANY: i64 = 5 * 60 * 1000;

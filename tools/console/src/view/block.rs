@@ -2,6 +2,8 @@
 
 use std::collections::BTreeMap;
 
+use client::timeline::format_time;
+use configtx::block_time::block_time;
 use configtx::block_verify::{verify_content, verify_link, verify_signatures};
 use configtx::policy::SignedData;
 use configtx::{Bundle, bft};
@@ -61,6 +63,8 @@ impl From<&BlockSummary> for BlockLine {
 pub(crate) struct BlockView {
     #[serde(flatten)]
     line: BlockLine,
+    /// The time that the orderers have signed, if it is known and the signatures are verified.
+    pub(crate) ordered_at: Option<String>,
     pub(crate) link: Check,
     pub(crate) data: Check,
     signatures: Vec<BlockSignature>,
@@ -128,6 +132,10 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
     let EnvelopePage { items, more } = page(app, &sealed, 0).await?;
     Ok(BlockView {
         line: BlockLine::from(&summary),
+        ordered_at: config
+            .filter(|_| signed.ok)
+            .and_then(|config| block_time(&block, config))
+            .map(format_time),
         link,
         data: match verify_content(&block) {
             Ok(()) => Check::passes("Data hash matches."),

@@ -1,9 +1,10 @@
-//! Lists blocks page by page, and looks up a block by number, hash or transaction id.
+//! Lists blocks page by page, and looks up a block by number, hash, transaction id or date.
 
 use std::sync::Arc;
 use std::time::Duration;
 
 use axum::http::StatusCode;
+use client::timeline::Date;
 use protos::SealedBlock;
 use serde::Serialize;
 use tokio::task::spawn_blocking;
@@ -174,10 +175,17 @@ async fn fetch(app: &App, before: u64, count: usize) -> Result<Selection, Refusa
     Ok(selection)
 }
 
-/// Finds a block by number, or a block or transaction by a prefix of its id. An existing block number takes precedence.
+/// Finds a block by number or date, or a block or transaction by a prefix of its id. An existing block number takes precedence.
 pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
     let text = text.trim().trim_start_matches('#');
     let live = app.live().await?;
+    if let Ok(date) = text.parse::<Date>() {
+        let block = super::dates::first_block(app, &date, live.height).await?;
+        return Ok(SearchHit {
+            block,
+            envelope: None,
+        });
+    }
     let number = text.parse::<u64>().ok();
     let prefix = text.parse::<IdPrefix>();
     // Ids may start with zeros, block numbers do not.
@@ -209,7 +217,7 @@ pub(crate) async fn find(app: &App, text: &str) -> Result<SearchHit, Refusal> {
         (_, Some(number), _) => Refusal::future_block(number, live.height),
         (.., Err(error)) => Refusal::invalid(
             format!("the search text is neither a block number nor an id: {error}"),
-            "enter a block number, or the start of a block hash or transaction id; for payloads use the Search page",
+            "enter a block number, a date such as 2027-01-31, or the start of a block hash or transaction id; for payloads use the Search page",
         ),
         (.., Ok(_)) if live.is_stalled() => Refusal::not_found(
             format!("id not found in blocks {oldest} to {newest}, but there may be newer blocks"),

@@ -4,6 +4,7 @@
 //! |---|---|
 //! | `messages` | pages of envelopes across blocks |
 //! | `blocks` | pages of blocks, and lookup by number or id |
+//! | `dates` | lookup by date |
 //! | `block` | a block, with the checks of its link, data and signatures |
 //! | `envelope`, `payload` | an envelope, and its payload as signed |
 //! | `transaction`, `rwset`, `fields` | Fabric transactions |
@@ -20,6 +21,7 @@ pub(crate) mod blocks;
 pub(crate) mod changes;
 pub(crate) mod cluster;
 pub(crate) mod config;
+mod dates;
 pub(crate) mod envelope;
 pub(crate) mod explain;
 mod fields;

@@ -46,6 +46,8 @@ export interface Check {
 }
 
 export interface Block extends BlockSummary {
+  /** The time that the block's signatures prove. */
+  orderedAt: string | null;
   link: Check;
   data: Check;
   signed: Check;

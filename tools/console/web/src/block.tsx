@@ -22,7 +22,7 @@ export function BlockPage({ number: at }: { number: number }) {
     // A check also fails while the nodes that it needs are unavailable.
     isFinal: isVerified,
   });
-  // A number in the search box may also be a part of a payload.
+  // A number or date in the search box may also be a part of a payload.
   const { typed } = useLocation().query;
   const oldest = useContext(Channel).overview?.index.from ?? 0;
   return (
@@ -92,6 +92,7 @@ const BlockFacts = ({ block }: { block: Block }) => (
           ))}
         </ul>
       </Fact>
+      <Fact name="Time signed by the orderers">{block.orderedAt ? <Time utc={block.orderedAt} /> : 'unknown'}</Fact>
       <Fact name="Time on the last sender's clock">
         <Time utc={block.time} />
       </Fact>

@@ -2,7 +2,7 @@ import { useEffect, useLayoutEffect, useRef, useState } from 'preact/hooks';
 import { useLocation } from 'preact-iso';
 import { type Found, request, useResponse } from './api';
 import { SHORT_ID_DIGITS } from './envelope';
-import { CHANNEL_LIST, channelUrl, foundUrl, ICON, lookupUrl, searchUrl, viewUrl } from './urls';
+import { CHANNEL_LIST, channelUrl, foundUrl, ICON, isDate, lookupUrl, searchUrl, viewUrl } from './urls';
 
 const VIEWS = { '/': 'Messages', '/blocks': 'Blocks', '/search': 'Search', '/config': 'Config', '/cluster': 'Cluster' };
 
@@ -76,9 +76,9 @@ async function destination(typed: string): Promise<string | undefined> {
   const found = await request<Found>(lookupUrl(typed)).catch(() => undefined);
   if (!found) return undefined;
   // Short text, such as "cafe" or an invoice number, can be the start of an ID by chance.
-  if (typed.length >= SHORT_ID_DIGITS) return foundUrl(found);
+  if (typed.length >= SHORT_ID_DIGITS && !isDate(typed)) return foundUrl(found);
   const isNumber = found.envelope === null && typed.replace(/[\s,#]/g, '') === String(found.block);
-  return isNumber ? `${foundUrl(found)}?${new URLSearchParams({ typed })}` : undefined;
+  return isNumber || isDate(typed) ? `${foundUrl(found)}?${new URLSearchParams({ typed })}` : undefined;
 }
 
 function Find({ oldest }: { oldest: number }) {
@@ -109,7 +109,7 @@ function Find({ oldest }: { oldest: number }) {
           type="search"
           dir="auto"
           aria-label="Find a block or transaction"
-          placeholder="Block number, hash, transaction ID or text"
+          placeholder="Block number, date, hash, transaction ID or text"
         />
       </form>
     </search>

@@ -4,7 +4,7 @@ import { Channel, FINAL, type Found, type SearchResults, useResponse } from './a
 import { EnvelopeRow } from './envelope';
 import { count, counted } from './format';
 import { Pending, withCode } from './parts';
-import { apiUrl, foundUrl, lookupUrl, numberIn, viewUrl } from './urls';
+import { apiUrl, foundUrl, isDate, lookupUrl, numberIn, viewUrl } from './urls';
 import { useKept } from './visit';
 
 /** The search pauses after this many new results. */
@@ -66,14 +66,18 @@ function Lookup({ text }: { text: string }) {
     const envelope = found.envelope === null ? '' : `envelope ${found.envelope} of `;
     return (
       <p class="note">
-        This text is also the number, or the start of the ID, of{' '}
+        {isDate(text) ? 'This date begins with' : 'This text is also the number, or the start of the ID, of'}{' '}
         <a href={foundUrl(found)}>{`${envelope}block ${count(found.block)}`}</a>.
       </p>
     );
   }
   // Status 400: the text is neither a number nor an ID.
   if (!problem || problem.status === 400 || isOffline) return null;
-  return <p class="note quiet">As a number or ID: {withCode([problem.message, problem.next].join('; '))}</p>;
+  return (
+    <p class="note quiet">
+      As a {isDate(text) ? 'date' : 'number or ID'}: {withCode([problem.message, problem.next].join('; '))}
+    </p>
+  );
 }
 
 /** Searches up to block `to`, which may not exist yet. Without it, the search continues with each new block. */

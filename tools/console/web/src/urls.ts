@@ -23,8 +23,12 @@ export const searchUrl = (text: string, from: number) =>
 export const foundUrl = ({ block, envelope }: Found) =>
   viewUrl(`/blocks/${block}${envelope === null ? '' : `/envelopes/${envelope}`}`);
 
-/** URL that looks up a block number or an ID. Block numbers are displayed with commas, so pasted ones may contain them. */
-export const lookupUrl = (text: string) => apiUrl(`/find?${new URLSearchParams({ text: text.replace(/[\s,]/g, '') })}`);
+/** Whether the text starts like a date. The server decides whether it is one. */
+export const isDate = (text: string) => /^\d{4}-\d\d-\d\d/.test(text);
+
+/** URL that looks up a block number, a date or an ID. Block numbers are displayed with commas, so pasted ones may contain them. */
+export const lookupUrl = (text: string) =>
+  apiUrl(`/find?${new URLSearchParams({ text: isDate(text) ? text : text.replace(/[\s,]/g, '') })}`);
 
 /** URL of an API route for the current channel, such as `/blocks?count=5`. */
 export function apiUrl(path: string): string {

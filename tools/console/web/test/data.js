@@ -65,6 +65,7 @@ export function block(number, peer) {
         ? { ok: false, text: 'Previous hash does not match block 3999.' }
         : { ok: true, text: number ? `Previous hash matches block ${number - 1}.` : 'This is the genesis block.' },
     data: { ok: true, text: 'Data hash matches.' },
+    orderedAt: '2026-03-04T05:06:07.000Z',
     signed: { ok: true, text: 'Signatures satisfy the policy of config block 4705.' },
     configChange: changes.find(change => change.block === number) ?? null,
     signatures: [{ mspId: 'OrdererMSP', subject: 'CN=orderer2.example.com,OU=orderer', consenter: 2 }],

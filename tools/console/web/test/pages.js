@@ -80,6 +80,7 @@ test('the first page shows new messages until the user scrolls, and has older pa
     await page.getByRole('link', { name: 'Older', exact: true }).click();
     await first.getByText('Block 4,663').click();
     await page.getByText("Time on the last sender's clock").waitFor();
+    await page.getByText('Time signed by the orderers').waitFor();
   }));
 
 test('new blocks appear automatically unless the user has scrolled', () =>

@@ -1,35 +1,42 @@
 //! `ordain deliver`
 
+mod backup;
 mod check;
+mod range;
 mod source;
 
 use std::io::IsTerminal as _;
 use std::path::PathBuf;
-use std::str::FromStr;
 use std::time::Duration;
 
 use clap::ValueEnum;
+use client::timeline::Timeline;
 use input::escape;
 use protos::{BlockNumber, SealedBlock};
-use sdk::blocks::{BlockSource, OpenedBlock, Signers};
+use sdk::blocks::{BlockSource, Signers};
 use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 
 use crate::arguments::duration;
 use crate::config_block::read_block;
-use crate::connect::{ConnectionArgs, Wait, choose};
+use crate::connect::{ConnectionArgs, Wait, choose, lenient_client};
 use crate::failover::{on_any_node, valid_copy};
 use crate::show::{self, BlockView};
 use crate::{Failure, output};
 use check::{Check, block_before};
+use range::{Dates, End, EndBlock, From, Range, Span};
 use source::Source;
 
 /// Read the blocks of a channel, and verify them.
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
 /// that block, starting from the genesis block if the connection file specifies one. Without --save, the last of several
-/// linked blocks provides the signatures for all. If no node has a valid copy of a block, the command exits with status 1.
+/// linked blocks provides the signatures for all, but a block's time needs its own. If no node has a valid copy of a block, the command exits with status 1.
 ///
 /// An envelope's organisation is shown only if one of its valid members has signed the envelope.
+///
+/// A date selects blocks by the time that the orderers have signed. Write it as 2027-01-31 or 2027-01-31T09:00, both in
+/// UTC, or with an offset, as 2027-01-31T09:00+01:00. If blocks without a time make a boundary uncertain, the command
+/// prints no block and exits with status 1.
 ///
 /// If no node is ordering the channel, a read up to the newest block exits with status 4, because newer blocks may
 /// exist. --follow instead waits until ordering resumes.
@@ -40,13 +47,15 @@ use source::Source;
   ordain deliver -c connection.json --from newest --follow
   ordain deliver -c connection.json --format blocks | less  # one line per block
   ordain deliver -c connection.json --from 5 --to 9 --json | jq .entries[].tx_id
-  ordain deliver -c connection.json --from 5 --to 5 --save block-5.block")]
+  ordain deliver -c connection.json --from 5 --to 5 --save block-5.block
+  ordain deliver -c connection.json --from 2027-01-01 --to 2027-01-31
+  ordain deliver --backup mychannel.blocks --genesis mychannel.block  # offline")]
 pub(super) struct Args {
-    /// First block to read: oldest, newest, next (the next block to be created), or a block number.
+    /// First block to read: oldest, newest, next (the next block to be created), a block number, or a date.
     #[arg(long, value_name = "BLOCK", default_value = "oldest")]
     from: From,
-    /// Last block to read: newest (when the command starts), or a block number; the command waits until that block
-    /// exists.
+    /// Last block to read: newest (when the command starts), a block number, for which the command waits, or a date,
+    /// which includes its whole day unless it has a time.
     #[arg(
         long,
         value_name = "BLOCK",
@@ -70,55 +79,23 @@ pub(super) struct Args {
     /// each block's number.
     #[arg(long, visible_alias = "output", value_name = "FILE")]
     save: Option<PathBuf>,
-    /// Skip verification.
+    /// Skip verification, and therefore show no block times.
     #[arg(long)]
     no_verify: bool,
+    /// Read this backup file instead of a node, and report up to which block and time it is complete. Fails if the range
+    /// reaches beyond the file.
+    #[arg(
+        long,
+        value_name = "FILE",
+        requires = "genesis",
+        conflicts_with_all = ["follow", "no_verify", "connection", "orderer", "channel"]
+    )]
+    backup: Option<PathBuf>,
+    /// The genesis block of the backup's channel, or its header hash, from a source that you trust.
+    #[arg(long, value_name = "FILE|HASH", requires = "backup")]
+    genesis: Option<PathBuf>,
     #[command(flatten)]
     connection: ConnectionArgs,
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum From {
-    Oldest,
-    Newest,
-    Next,
-    Number(u64),
-}
-
-impl FromStr for From {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "oldest" => Ok(Self::Oldest),
-            "newest" => Ok(Self::Newest),
-            "next" => Ok(Self::Next),
-            number => number
-                .parse()
-                .map(Self::Number)
-                .map_err(|_| format!("invalid block {number:?}: expected oldest, newest, next or a number")),
-        }
-    }
-}
-
-#[derive(Clone, Copy, Debug, PartialEq, Eq)]
-enum EndBlock {
-    Newest,
-    Number(u64),
-}
-
-impl FromStr for EndBlock {
-    type Err = String;
-
-    fn from_str(text: &str) -> Result<Self, String> {
-        match text {
-            "newest" => Ok(Self::Newest),
-            number => number
-                .parse()
-                .map(Self::Number)
-                .map_err(|_| format!("invalid block {number:?}: expected newest or a number")),
-        }
-    }
 }
 
 #[derive(Clone, Copy, Debug, PartialEq, Eq, ValueEnum)]
@@ -133,7 +110,14 @@ enum Format {
 
 impl Args {
     pub(super) async fn run(self) -> Result<(), Failure> {
-        self.check_order()?;
+        let range = Range::new(self.from.clone(), (!self.follow).then(|| self.to.clone()))?;
+        match self.backup.as_ref().zip(self.genesis.as_ref()) {
+            Some((backup, genesis)) => self.read_backup(backup, genesis, &range).await,
+            None => self.read_nodes(&range).await,
+        }
+    }
+
+    async fn read_nodes(self, range: &Range) -> Result<(), Failure> {
         let format = self.chosen_format();
         let file = self.connection.resolve()?;
         // Read the files first, so that errors in them are reported without contacting a node.
@@ -143,19 +127,26 @@ impl Args {
         let targets = crate::connect::targets(&file).await?;
         let nodes = BlockSource::new(&targets, signer, DeliverService::Orderer);
         let mut reached = choose(&nodes).await?;
-        if self.to == EndBlock::Newest && !self.follow {
+        if range.may_end_at_newest() {
             reached = reached.confirm(&nodes, &file).await;
         }
         let mut wait = Wait::at_most(self.timeout);
         let response = format!("a response from {}", reached.address);
         let node_at = async |index| Ok::<_, Failure>(Node(nodes.reader(index).await?));
-        let range = async |index| {
-            Ok(node_at(index)
-                .await?
-                .range(self.from, self.to, self.follow)
-                .await?)
+        let current = if range.has_date() && !self.no_verify {
+            let client = lenient_client(&file)?;
+            wait.until("the config", client.verified_config_block()).await??
+        } else {
+            None
         };
-        let (first, last) = wait.until(&response, on_any_node(&nodes, range)).await??;
+        let resolve = async |index| {
+            let node = node_at(index).await?;
+            node.resolve(range, genesis.as_ref(), current.as_ref()).await
+        };
+        let span = wait
+            .until(&response, Box::pin(on_any_node(&nodes, resolve)))
+            .await??;
+        let (first, last) = (span.first, span.last());
         check_save(self.save.as_deref(), first, last)?;
         if !self.no_verify && first != BlockNumber::GENESIS {
             // The source would wait for unreachable nodes before it reports a missing block.
@@ -200,22 +191,13 @@ impl Args {
             }
         }
         cli::note!("{}", check.summary(first, due.0 - first.0));
-        let newest = last.filter(|_| self.to == EndBlock::Newest);
-        newest.map_or(Ok(()), |last| {
-            reached.require_complete(last.next().0, format!("read up to block {last}"))
-        })
-    }
-}
-
-impl Args {
-    /// Rejects a reversed range. A node would return `NOT_FOUND`, which does not explain the mistake.
-    fn check_order(&self) -> Result<(), Failure> {
-        match (self.from, self.to) {
-            (From::Number(from), EndBlock::Number(to)) if from > to => Err(Failure::usage(format!(
-                "invalid block range: --from {from} is greater than --to {to}"
-            ))),
-            _ => Ok(()),
+        let End::Newest(last) = span.end else {
+            return Ok(());
+        };
+        if let EndBlock::Date(date) = &self.to {
+            cli::note!("no block after {date} exists yet, so the range ends with the newest block");
         }
+        reached.require_complete(last.next().0, format!("read up to block {last}"))
     }
 
     fn chosen_format(&self) -> Format {
@@ -263,35 +245,22 @@ struct Printer {
 
 impl Printer {
     async fn print(&mut self, blocks: &[SealedBlock]) -> Result<(), Failure> {
-        let is_verified = self.is_verified;
-        let lines: Vec<_> = match self.format {
-            Format::Blocks => blocks
-                .iter()
-                .map(|block| show::head(block, is_verified))
-                .collect(),
-            Format::Table => {
-                let opened = self.open(blocks).await?;
-                opened
-                    .iter()
-                    .map(|block| show::table(block, is_verified))
-                    .collect()
-            }
-            Format::Json => {
-                let opened = self.open(blocks).await?;
-                let json = |block| serde_json::to_string(&BlockView::new(block, is_verified));
-                let lines = opened
-                    .iter()
-                    .map(|block| json(block).map(|json| escape::json(&json)));
-                lines.collect::<Result<_, _>>()?
+        let opening = async {
+            match self.format {
+                Format::Blocks => self.signers.open_without_signers(blocks).await,
+                Format::Table | Format::Json => self.signers.open(blocks).await,
             }
         };
+        let opened = Wait::at_most(self.timeout).until("the config", opening).await??;
+        let lines = opened.iter().map(|block| match self.format {
+            Format::Blocks => Ok(show::head(block, self.is_verified)),
+            Format::Table => Ok(show::table(block, self.is_verified)),
+            Format::Json => serde_json::to_string(&BlockView::new(block, self.is_verified))
+                .map(|json| escape::json(&json)),
+        });
+        let lines = lines.collect::<Result<Vec<_>, _>>()?;
         output::bytes((lines.join("\n") + "\n").as_bytes())?;
         blocks.iter().try_for_each(|block| self.save(block))
-    }
-
-    async fn open(&mut self, blocks: &[SealedBlock]) -> Result<Vec<OpenedBlock>, Failure> {
-        let opening = self.signers.open(blocks);
-        Ok(Wait::at_most(self.timeout).until("the config", opening).await??)
     }
 
     fn save(&self, block: &SealedBlock) -> Result<(), Failure> {
@@ -306,33 +275,35 @@ impl Printer {
 struct Node(BlockReader);
 
 impl Node {
-    /// Resolves symbolic positions to block numbers, so that a reconnect resumes at the right block. Without a last
-    /// block, the range is unbounded.
-    async fn range(
+    /// Resolves symbolic positions and dates to block numbers, so that a reconnect resumes at the right block. `genesis`
+    /// and the config block `current` are trusted.
+    async fn resolve(
         &self,
-        from: From,
-        to: EndBlock,
-        follow: bool,
-    ) -> Result<(BlockNumber, Option<BlockNumber>), DeliverError> {
-        let is_relative = matches!(from, From::Newest | From::Next) || (to == EndBlock::Newest && !follow);
-        let newest = if is_relative {
-            self.one(Position::Newest).await?.number()
-        } else {
-            BlockNumber::GENESIS
+        range: &Range,
+        genesis: Option<&SealedBlock>,
+        current: Option<&SealedBlock>,
+    ) -> Result<Span, Failure> {
+        if !range.needs_newest() {
+            return Ok(range.resolve(BlockNumber::GENESIS, Dates::default()));
+        }
+        let newest = self.one(Position::Newest).await?;
+        if !range.has_date() {
+            return Ok(range.resolve(newest.number(), Dates::default()));
+        }
+        let genesis = match genesis {
+            Some(genesis) => genesis.clone(),
+            None => self.one(Position::Number(BlockNumber::GENESIS)).await?,
         };
-        let first = match from {
-            From::Oldest => BlockNumber::GENESIS,
-            From::Newest => newest,
-            From::Next => newest.next(),
-            From::Number(number) => BlockNumber(number),
-        };
-        let last = match to {
-            _ if follow => None,
-            EndBlock::Newest if from == From::Next => Some(first),
-            EndBlock::Newest => Some(newest),
-            EndBlock::Number(number) => Some(BlockNumber(number)),
-        };
-        Ok((first, last))
+        let timeline = Timeline::open(|number| self.unless_pruned(number), &genesis, &newest).await?;
+        current.map_or(Ok(()), |current| timeline.require_config(current))?;
+        Ok(range.resolve(newest.number(), range.find_dates(&timeline).await?))
+    }
+
+    async fn unless_pruned(&self, number: u64) -> Result<Option<SealedBlock>, Failure> {
+        match self.one(Position::Number(BlockNumber(number))).await {
+            Err(DeliverError::Refused { status: 404 }) => Ok(None),
+            block => Ok(Some(block?)),
+        }
     }
 
     async fn one(&self, position: Position) -> Result<SealedBlock, DeliverError> {
@@ -341,20 +312,5 @@ impl Node {
             ..Seek::one(position)
         };
         self.0.one(seek, Duration::MAX).await
-    }
-}
-
-#[cfg(test)]
-mod tests {
-    use super::*;
-
-    #[test]
-    fn positions_parse_as_names_or_numbers() {
-        assert_eq!("oldest".parse(), Ok(From::Oldest));
-        assert_eq!("12".parse(), Ok(From::Number(12)));
-        assert_eq!("newest".parse(), Ok(EndBlock::Newest));
-        assert!("latest".parse::<From>().is_err());
-        assert!("next".parse::<EndBlock>().is_err());
-        assert!("-1".parse::<From>().is_err());
     }
 }

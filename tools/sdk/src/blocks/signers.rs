@@ -6,10 +6,11 @@ use std::vec::IntoIter;
 
 use bytes::Bytes;
 use configtx::Bundle;
+use configtx::block_time::block_time;
 use identity::AnyIdentity;
 use protos::block::is_config_block;
 use protos::envelope::Opened;
-use protos::{BlockNumber, SealedBlock};
+use protos::{BlockNumber, BlockTime, SealedBlock};
 
 use crate::Error;
 use crate::channel::{Channel, NodeError, Rotation, StaleReads};
@@ -26,6 +27,8 @@ pub struct OpenedBlock {
     pub block: SealedBlock,
     pub is_config: bool,
     pub entries: Vec<OpenedEntry>,
+    /// The config before the block, if it is known.
+    config: Option<Arc<Bundle>>,
 }
 
 /// An entry of an [`OpenedBlock`]. Not part of the API.
@@ -56,7 +59,13 @@ impl OpenedBlock {
             block,
             is_config,
             entries: entries.collect(),
+            config: None,
         }
+    }
+
+    /// Verifies the block's signatures, and returns the time that they prove.
+    pub fn time(&self) -> Option<BlockTime> {
+        block_time(&self.block.decode().ok()?, self.config.as_ref()?)
     }
 
     /// Returns the entries with their indexes, or none for a config block.
@@ -71,62 +80,84 @@ impl OpenedBlock {
 #[doc(hidden)]
 #[derive(Debug)]
 pub struct Signers {
-    channel: Arc<Channel>,
     /// The config before the next block. `None` if there is no readable one.
     config: Option<Arc<Bundle>>,
-    is_started: bool,
+    /// The channel from which to fetch `config`, until that has succeeded.
+    fetch_from: Option<Arc<Channel>>,
 }
 
 impl Signers {
     /// `first` is the config before the stream's first block, if it is known.
     pub(super) fn new(channel: Arc<Channel>, first: Option<Arc<Bundle>>) -> Self {
         Self {
-            channel,
-            is_started: first.is_some(),
+            fetch_from: first.is_none().then_some(channel),
             config: first,
+        }
+    }
+
+    /// Creates a tracker that needs no node. `first` is the config before the first block, which block 0 lacks.
+    pub fn offline(first: Option<Arc<Bundle>>) -> Self {
+        Self {
+            config: first,
+            fetch_from: None,
         }
     }
 
     /// Decodes the stream's next blocks, and finds their signers. Cancel safe, and can be repeated after an error.
     pub async fn open(&mut self, blocks: &[SealedBlock]) -> Result<Vec<OpenedBlock>, Error> {
-        if let Some(first) = blocks.first().filter(|_| !self.is_started) {
+        let mut opened = self.open_without_signers(blocks).await?;
+        opened
+            .split_inclusive_mut(|block| block.is_config)
+            .for_each(find_signers);
+        Ok(opened)
+    }
+
+    /// Like [`open`](Self::open), but leaves the signers of the envelopes unknown.
+    pub async fn open_without_signers(&mut self, blocks: &[SealedBlock]) -> Result<Vec<OpenedBlock>, Error> {
+        if let Some((first, channel)) = blocks.first().zip(self.fetch_from.as_ref()) {
             if first.number() != BlockNumber::GENESIS {
-                self.config = Box::pin(self.fetch_config_before(first)).await?;
+                self.config = Box::pin(fetch_config_before(channel, first)).await?;
             }
-            self.is_started = true;
+            self.fetch_from = None;
         }
         let mut opened: Vec<_> = blocks.iter().cloned().map(OpenedBlock::new).collect();
-        for blocks in opened.split_inclusive_mut(|block| block.is_config) {
-            self.find_signers(blocks);
-            if let Some(last) = blocks.last().filter(|last| last.is_config) {
-                let config = last.block.decode().ok();
+        for block in &mut opened {
+            block.config.clone_from(&self.config);
+            if block.is_config {
+                let config = block.block.decode().ok();
                 self.config = config.and_then(|config| Bundle::from_block(&config).ok().map(Arc::new));
             }
         }
         Ok(opened)
     }
+}
 
-    fn find_signers(&self, blocks: &mut [OpenedBlock]) {
-        let Some(config) = &self.config else { return };
-        let entries = blocks.iter_mut().flat_map(|block| &mut block.entries);
-        let mut entries = entries
-            .filter_map(|entry| Some((entry.envelope()?, &mut entry.signer)))
-            .peekable();
-        while entries.peek().is_some() {
-            let (envelopes, signers): (Vec<_>, Vec<_>) = entries.by_ref().take(SIGNATURES_PER_BATCH).unzip();
-            for (signer, found) in signers.into_iter().zip(envelope_signers(&envelopes, config)) {
-                *signer = found;
-            }
+/// All `blocks` follow the same config.
+fn find_signers(blocks: &mut [OpenedBlock]) {
+    let Some(config) = blocks.first().and_then(|first| first.config.clone()) else {
+        return;
+    };
+    let entries = blocks.iter_mut().flat_map(|block| &mut block.entries);
+    let mut entries = entries
+        .filter_map(|entry| Some((entry.envelope()?, &mut entry.signer)))
+        .peekable();
+    while entries.peek().is_some() {
+        let (envelopes, signers): (Vec<_>, Vec<_>) = entries.by_ref().take(SIGNATURES_PER_BATCH).unzip();
+        for (signer, found) in signers.into_iter().zip(envelope_signers(&envelopes, &config)) {
+            *signer = found;
         }
     }
+}
 
-    async fn fetch_config_before(&self, block: &SealedBlock) -> Result<Option<Arc<Bundle>>, Error> {
-        let mut rotation = Rotation::new(&self.channel, StaleReads::Allowed);
-        loop {
-            match self.channel.config_before(block, rotation.node()).await {
-                Ok(config) => return Ok(config),
-                Err(error) => rotation.failed(&self.channel, error).await?,
-            }
+async fn fetch_config_before(
+    channel: &Arc<Channel>,
+    block: &SealedBlock,
+) -> Result<Option<Arc<Bundle>>, Error> {
+    let mut rotation = Rotation::new(channel, StaleReads::Allowed);
+    loop {
+        match channel.config_before(block, rotation.node()).await {
+            Ok(config) => return Ok(config),
+            Err(error) => rotation.failed(channel, error).await?,
         }
     }
 }

@@ -198,7 +198,8 @@ impl VerifiedConfig {
             policy.evaluate_identities(std::slice::from_ref(&orderer)).ok()?;
             orderer
         };
-        let message = statement.signed_bytes(&signature.signer);
+        let time = signature.time();
+        let message = Statement { time, ..*statement }.signed_bytes(&signature.signer);
         has_signed(&orderer, &message, signature).then_some(orderer)
     }
 

@@ -2,15 +2,16 @@
 
 use bytes::Bytes;
 use prost::Message;
-use protos::der;
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::{Block, BlockData, BlockHeader};
+use protos::{BlockTime, der};
 
 use super::ProofError;
 
-/// Version 1 starts at the genesis block, and version 2 at a later config.
+/// Version 1 starts at the genesis block, and version 2 at a later config. Version 3 has timed statements.
 const MAGIC_1: &[u8] = b"ordain proof 1\n";
 const MAGIC_2: &[u8] = b"ordain proof 2\n";
+const MAGIC_3: &[u8] = b"ordain proof 3\n";
 /// Enough for thousands of configs, or for the headers of eight million blocks.
 pub(super) const PROOF_BYTES_MAX: usize = 256 << 20;
 
@@ -76,6 +77,9 @@ pub(super) struct Signature {
     pub(super) signer: Bytes,
     #[prost(bytes = "bytes", tag = "2")]
     pub(super) value: Bytes,
+    /// The time in a statement of version 2, and otherwise 0.
+    #[prost(uint64, tag = "3")]
+    pub(super) time: u64,
 }
 
 impl ProofFile {
@@ -83,7 +87,9 @@ impl ProofFile {
     pub(super) fn read(bytes: &[u8]) -> Result<Self, ProofError> {
         let (magic, body) = bytes
             .split_at_checked(MAGIC_1.len())
-            .filter(|(magic, _)| [MAGIC_1, MAGIC_2].contains(magic) && bytes.len() <= PROOF_BYTES_MAX)
+            .filter(|(magic, _)| {
+                [MAGIC_1, MAGIC_2, MAGIC_3].contains(magic) && bytes.len() <= PROOF_BYTES_MAX
+            })
             .ok_or(ProofError::Malformed)?;
         let file = protos::limits::decode::<Self>(Bytes::copy_from_slice(body)).ok();
         file.filter(|file| file.magic() == magic && file.is_well_formed() && file.encode_to_vec() == body)
@@ -104,8 +110,22 @@ impl ProofFile {
         };
         let first = self.configs.first();
         has_ending
+            && self.has_well_formed_times()
             && self.block > 0
             && first.is_some_and(|first| first.value.is_empty() && first.signatures.is_empty())
+    }
+
+    /// Either all statements have a time or none has. Block signatures have none.
+    fn has_well_formed_times(&self) -> bool {
+        let is_untimed = |signature: &Signature| signature.time == 0;
+        let of_configs = self.configs.iter().flat_map(|config| &config.signatures);
+        let of_block = self.whole_block.iter().flat_map(|whole| &whole.signatures);
+        of_configs.chain(of_block).all(is_untimed)
+            && (self.is_timed() || self.statements.iter().all(is_untimed))
+    }
+
+    fn is_timed(&self) -> bool {
+        !self.statements.is_empty() && self.statements.iter().all(|one| one.time().is_some())
     }
 
     /// Returns the number of the first config block.
@@ -119,7 +139,11 @@ impl ProofFile {
     }
 
     pub(super) fn magic(&self) -> &'static [u8] {
-        if self.start() == 0 { MAGIC_1 } else { MAGIC_2 }
+        match self.start() {
+            _ if self.is_timed() => MAGIC_3,
+            0 => MAGIC_1,
+            _ => MAGIC_2,
+        }
     }
 
     pub(super) fn to_bytes(&self) -> Bytes {
@@ -128,6 +152,10 @@ impl ProofFile {
 }
 
 impl Signature {
+    pub(super) fn time(&self) -> Option<BlockTime> {
+        BlockTime::from_millis(self.time)
+    }
+
     /// Returns an ECDSA signature without the bytes after its two numbers, which Fabric's verification ignores.
     pub(super) fn unpadded(&self) -> Option<Self> {
         let mut numbers = der::Reader::new(&self.value).sequence()?;
@@ -135,6 +163,7 @@ impl Signature {
         Some(Self {
             signer: self.signer.clone(),
             value: der::encode(der::SEQUENCE, &[&r, &s]).into(),
+            time: self.time,
         })
     }
 }

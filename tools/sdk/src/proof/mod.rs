@@ -50,6 +50,11 @@ pub struct Proven {
     pub signer: Signer,
     /// The time that the signer wrote into the transaction. No orderer checks it.
     pub time: Option<SystemTime>,
+    /// The time by which the orderers had given the transaction its position, if enough of them state one.
+    pub ordered_no_later_than: Option<SystemTime>,
+    /// Whether one orderer cannot have backdated `ordered_no_later_than`: the proof is BFT, and shows that the
+    /// transaction was ordered under a BFT config with at least four consenters.
+    pub is_time_bft: bool,
     /// The submitted data.
     pub data: Bytes,
     /// The orderers that vouch for the position.
@@ -114,7 +119,7 @@ impl Signer {
 #[non_exhaustive]
 pub enum ProofError {
     /// The bytes do not follow the format.
-    #[error("the file is corrupt, or is not a proof of format version 1 or 2")]
+    #[error("the file is corrupt, or is not a proof of format version 1, 2 or 3")]
     Malformed,
     /// The proof starts at another genesis block.
     #[error("the proof starts at a different genesis block")]

@@ -5,10 +5,10 @@ use node_api::statement::Statement;
 use protos::envelope::{Opened, check_entry, header_type};
 use protos::hash::{Hash, Sha256};
 use protos::wire::common::{BlockHeader, HeaderType};
-use protos::{TxId, block};
+use protos::{BlockTime, TxId, block};
 
 use super::configs::{VerifiedConfig, Witnesses};
-use super::format::{ConfigRecord, ProofFile, WholeBlock};
+use super::format::{ConfigRecord, ProofFile, Signature, WholeBlock};
 use super::{ProofError, Proven, Signer, invalid};
 use crate::verify::{envelope_signer, keys_for_proof};
 
@@ -31,6 +31,13 @@ pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
             header_witnesses(&header, whole, &last)?
         }
     };
+    let ordered = ordered_no_later_than(&file.statements, last.statements_needed());
+    let is_bft = keys_for_proof(&witnesses.config) > 1;
+    // The statements repeat the block's time, which is only as strong as the config that has signed the block.
+    // One key can give a config any block number, unless several keys have signed that config too.
+    let configs = [&ordered_under.bundle, &ordered_under.witnesses.config];
+    let is_config_bft = configs.into_iter().all(|config| keys_for_proof(config) > 1);
+    let is_block_bft = ordered_under.number < file.block && is_config_bft;
     let opened = Opened::open(file.entry).map_err(invalid)?;
     // The transaction's own signature keeps orderers from attributing data to a member.
     let signer = envelope_signer(&opened, &ordered_under.bundle).map_err(invalid)?;
@@ -48,14 +55,24 @@ pub fn verify(proof: &[u8], trusted_hash: &Hash) -> Result<Proven, ProofError> {
             .channel_header
             .timestamp
             .and_then(|time| time.try_into().ok()),
+        ordered_no_later_than: ordered.map(Into::into),
+        is_time_bft: ordered.is_some() && is_bft && is_block_bft,
         data: opened.data,
         orderers: orderers.map(|orderer| Signer::new(&orderer.into())).collect(),
-        is_bft: keys_for_proof(&witnesses.config) > 1,
+        is_bft,
         config_block: last.number,
         config_hash: last.hash,
         discloses_block: file.whole_block.is_some(),
         lacks_orderer_role,
     })
+}
+
+/// Returns the latest of the `needed` earliest times. One of these is from a correct orderer, so the others cannot
+/// backdate the result. Surplus statements keep them from postponing it.
+fn ordered_no_later_than(statements: &[Signature], needed: usize) -> Option<BlockTime> {
+    let mut times: Vec<_> = statements.iter().filter_map(Signature::time).collect();
+    times.sort_unstable();
+    times.get(needed - 1).copied()
 }
 
 /// Returns the config that validates the entry's signer, and the last config. Ignores those before the trusted one.
@@ -85,6 +102,7 @@ fn verify_configs(
     Ok((ordered_under, last))
 }
 
+/// Returns the statement without the time, which each signer adds.
 pub(super) fn statement(file: &ProofFile, genesis_hash: &Hash, last: &VerifiedConfig) -> Statement {
     Statement {
         genesis: *genesis_hash,
@@ -92,6 +110,7 @@ pub(super) fn statement(file: &ProofFile, genesis_hash: &Hash, last: &VerifiedCo
         block: file.block,
         index: file.index,
         entry: Sha256::digest(&file.entry),
+        time: None,
     }
 }
 

@@ -70,6 +70,7 @@ async fn responses_keep_their_meaning() {
         status: 200,
         signer: "node".into(),
         signature: "signature".into(),
+        time: 1,
     });
     for copy in extended(b"\x08\xc8\x01", &[]) {
         assert!(matches!(parse(copy), Ok(ResponseContent::Status(200))));

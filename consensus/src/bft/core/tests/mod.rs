@@ -26,6 +26,7 @@ mod search;
 mod signing;
 mod slow_leader;
 mod slow_links;
+mod times;
 mod twins;
 mod unknown_fields;
 mod versions;

@@ -9,6 +9,7 @@ fn request(signer: &SigningIdentity, channel: &str, block: u64, index: u64) -> B
         block,
         index,
         config: 0,
+        accepts_time: false,
     };
     testing::signed(signer, channel, 5, request.encode_to_vec())
 }
@@ -42,6 +43,7 @@ async fn statement_is_signed_once_its_block_exists() {
         block: 1,
         index: 0,
         entry: Sha256::digest(&block.data.unwrap().data[0]),
+        time: None,
     };
     let node = testing::orderer();
     let (key, message) = (

@@ -16,6 +16,7 @@ use protos::block::Hash;
 
 use crate::api::admin::reply::consensus_json;
 use crate::api::admin::{ChannelInfo, ConsensusInfo};
+use crate::multichannel::clock_skew::ClockSkew;
 use crate::multichannel::health::Health;
 
 /// A node that is further behind than this is not useful to readers. Under load, some blocks are always in flight.
@@ -108,6 +109,7 @@ pub struct ChannelFacts {
     pub identity_refusal: Option<String>,
     /// Whether the node only follows the channel, although the config publishes its endpoint.
     pub is_published_without_vote: bool,
+    pub clock_skew: ClockSkew,
     /// The first block that cannot be read here.
     pub damaged: Option<String>,
 }
@@ -320,6 +322,7 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         maintenance,
         identity_refusal,
         is_published_without_vote,
+        clock_skew,
         damaged,
     } = facts;
     let mut reasons = match health {
@@ -356,6 +359,9 @@ fn evaluate_channel(facts: ChannelFacts) -> ChannelReport {
         reasons.push(Reason::warning(ReasonCode::PublishedWithoutVote, text));
     }
     reasons.extend(identity_refusal.map(|text| Reason::blocking(ReasonCode::IdentityRefused, text)));
+    if clock_skew.is_excessive() {
+        reasons.push(Reason::warning(ReasonCode::ClockSkew, clock_skew.to_string()));
+    }
     // The channel still orders, and serves all other blocks.
     reasons.extend(damaged.map(|text| Reason::warning(ReasonCode::DamagedBlock, text)));
     let stalled = info

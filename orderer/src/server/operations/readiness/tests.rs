@@ -60,6 +60,7 @@ pub(in crate::server::operations) fn member(
         maintenance: None,
         identity_refusal: None,
         is_published_without_vote: false,
+        clock_skew: ClockSkew::Members(0),
         damaged: None,
     }
 }

@@ -133,6 +133,7 @@ pub(in crate::proof) fn valid_signatures(
             one.signature_header
         },
         value: one.signature,
+        time: 0,
     });
     let mut keys = SeenKeys::default();
     let is_valid = |one: &Signature| {

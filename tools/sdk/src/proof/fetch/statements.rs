@@ -6,6 +6,7 @@ use futures_util::StreamExt as _;
 use futures_util::stream::{self, FuturesUnordered};
 use node_api::statement::{PATH, Statement, StatementRequest, StatementResponse};
 use prost::Message as _;
+use protos::BlockTime;
 use protos::wire::common::HeaderType;
 use tokio::time::{Instant, timeout_at};
 use tonic::{Code, Request};
@@ -22,7 +23,7 @@ const GRACE: Duration = Duration::from_millis(500);
 const RESPONSE_BYTES_MAX: usize = 64 << 10;
 
 impl Channel {
-    /// Returns enough valid signatures, or `None` if too few orderers can ever sign.
+    /// Returns enough valid signatures, or `None` if too few orderers can ever sign. Either all have a time or none has.
     pub(super) async fn statements(
         &self,
         statement: &Statement,
@@ -32,7 +33,29 @@ impl Channel {
             block: statement.block,
             index: statement.index,
             config: config.number,
+            accepts_time: true,
         };
+        let Some(signatures) = self.collect_statements(request, statement, config).await? else {
+            return Ok(None);
+        };
+        let (timed, untimed): (Vec<_>, Vec<_>) = signatures.into_iter().partition(|one| one.time().is_some());
+        let is_enough = |signatures: &Vec<_>| signatures.len() >= config.statements_needed();
+        if let Some(enough) = [timed, untimed].into_iter().find(is_enough) {
+            return Ok(Some(enough));
+        }
+        let request = StatementRequest {
+            accepts_time: false,
+            ..request
+        };
+        self.collect_statements(request, statement, config).await
+    }
+
+    async fn collect_statements(
+        &self,
+        request: StatementRequest,
+        statement: &Statement,
+        config: &VerifiedConfig,
+    ) -> Result<Option<Vec<Signature>>, NodeError> {
         let ask = |node| async move { (node, self.request_statement(node, request).await) };
         let mut requests: FuturesUnordered<_> = self.distinct_nodes().map(ask).collect();
         let (listed, needed) = (requests.len(), config.statements_needed());
@@ -103,9 +126,12 @@ impl Channel {
             let status = response.status;
             return Err(DeliverError::Refused { status }.into());
         }
+        // A signature of any other time then fails verification.
+        let time = BlockTime::from_millis(response.time).filter(|_| request.accepts_time);
         Ok(Some(Signature {
             signer: response.signer,
             value: response.signature,
+            time: time.map_or(0, BlockTime::millis),
         }))
     }
 }

@@ -96,13 +96,14 @@ pub(super) fn sign(mut file: ProofFile, signers: &[SigningIdentity]) -> ProofFil
     let signatures = signers.iter().map(|signer| Signature {
         signer: signer.serialized().clone(),
         value: signer.sign(&statement.signed_bytes(signer.serialized())).into(),
+        time: 0,
     });
     file.statements = signatures.collect();
     file
 }
 
 /// Makes the second config the first one.
-fn from_later_config(mut file: ProofFile) -> ProofFile {
+pub(super) fn from_later_config(mut file: ProofFile) -> ProofFile {
     let genesis = Bytes::copy_from_slice(&file.configs.remove(0).hash());
     file.configs[0].value.clear();
     file.configs[0].signatures.clear();
@@ -330,6 +331,7 @@ pub(super) fn block_signature(signer: &SigningIdentity, value: &[u8], header: &B
     Signature {
         value: signer.sign(&block::signed_bytes(value, &named, header)).into(),
         signer: named.into(),
+        time: 0,
     }
 }
 
@@ -340,6 +342,7 @@ fn with_raft_signatures(bft: &SignedChain) -> ProofFile {
     let signatures = signatures.into_iter().map(|one| Signature {
         signer: one.signature_header,
         value: one.signature,
+        time: 0,
     });
     file.whole_block.as_mut().unwrap().signatures = signatures.collect();
     file

@@ -88,6 +88,7 @@ fn with_block_of_revoked() -> ProofFile {
     whole.signatures[2] = Signature {
         value: consenter(4).sign(&signed).into(),
         signer: named.into(),
+        time: 0,
     };
     file
 }

@@ -1,6 +1,7 @@
 mod cases;
 mod keys;
 mod readers;
+mod times;
 mod updates;
 
 use std::fs;
@@ -48,6 +49,8 @@ fn verdict(name: &str, proof: &[u8]) -> Value {
             "discloses_block": proven.discloses_block,
             "lacks_orderer_role": proven.lacks_orderer_role,
             "time": proven.time.map(|time| time.duration_since(UNIX_EPOCH).unwrap().as_secs()),
+            "ordered_no_later_than": proven.ordered_no_later_than.map(times::millis),
+            "is_time_bft": proven.is_time_bft,
         })
     });
     json!({"name": name, "genesis": hex::encode(genesis), "proven": proven})
@@ -58,6 +61,7 @@ fn forged() -> impl Iterator<Item = (&'static str, ProofFile, &'static str)> {
         .into_iter()
         .chain(updates::forged())
         .chain(keys::forged())
+        .chain(times::forged())
 }
 
 #[test]
@@ -68,6 +72,7 @@ fn stored_vectors_keep_their_verdicts() {
     let mut verdicts = Vec::new();
     let by_keys = keys::valid().into_iter().map(|(name, file, _)| (name, file));
     let valid = cases::valid().into_iter().chain(updates::valid()).chain(by_keys);
+    let valid = valid.chain(times::valid());
     for (name, file) in valid.chain(forged) {
         if may_add && !vector(name).exists() {
             fs::write(vector(name), file.to_bytes()).unwrap();
@@ -127,7 +132,9 @@ fn alterations(message: &[u8], path: &[u32]) -> Vec<(Vec<u32>, Vec<u8>)> {
             encoded
         };
         match (field.content, &path[..]) {
-            (None, _) => replacements.push(vec![field.encoded[0], field.encoded[1] + 1]),
+            (None, _) => {
+                replacements.push([&[field.encoded[0], field.encoded[1] + 1], &field.encoded[2..]].concat());
+            }
             (Some(content), [1 | 5 | 6] | [1 | 6, 2]) => {
                 let inner = alterations(content, &path).into_iter();
                 altered.extend(inner.map(|(path, content)| (path, splice(at, at + 1, &wrap(content)))));
@@ -154,7 +161,10 @@ fn changed_bytes(content: &[u8]) -> Vec<Vec<u8>> {
 
 #[test]
 fn every_altered_field_is_rejected() {
-    for (name, file) in cases::valid() {
+    for (name, file) in cases::valid()
+        .into_iter()
+        .chain(times::valid().into_iter().take(1))
+    {
         let (body, genesis) = (file.encode_to_vec(), genesis(&file));
         let check = |magic: &[u8], body: &[u8]| verify(&[magic, body].concat(), &genesis);
         check(file.magic(), &body).expect(name);
@@ -210,6 +220,7 @@ fn statement_is_neither_protobuf_nor_contains_a_block_header() {
             block: number,
             index: number,
             entry: hash,
+            time: protos::BlockTime::from_millis(byte.into()),
         };
         let bytes = statement.signed_bytes(&hash);
         assert!((1..=bytes.len()).all(|end| <()>::decode(&bytes[..end]).is_err()));
