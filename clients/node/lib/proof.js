@@ -74,7 +74,8 @@ const PROOF = { 1: CONFIG, 2: 'number', 3: 'number', 4: 'bytes', 5: STATEMENT, 6
  *
  * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
  * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
- * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
+ * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient, and removes a time
+ * that one orderer may have chosen.
  * @param {Uint8Array} proof
  * @param {Uint8Array | string} genesis
  * @param {{ requireBft?: boolean | undefined, configHash?: Uint8Array | string | undefined }} [options]
@@ -100,7 +101,7 @@ function verifyProof(proof, genesis, options = {}) {
     throw new InvalidProofError(`the proof ends at a config with the hash ${proven.configHash}, not ${required}`);
   }
   if (proven.lacksOrdererRole) process.emitWarning(NO_ORDERER_ROLE);
-  return proven;
+  return requireBft && !proven.isTimeBft ? { ...proven, orderedNoLaterThan: undefined } : proven;
 }
 
 /** @param {Uint8Array | string} argument @param {string} name */

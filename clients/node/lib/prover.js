@@ -210,9 +210,7 @@ class Prover {
    */
   async #statements(file, genesis, last) {
     const signatures = await this.#collect(file, genesis, last, true);
-    const timed = signatures.filter((one) => statementTime(new Message(one)));
-    const untimed = signatures.filter((one) => !timed.includes(one));
-    const enough = [timed, untimed].find((kind) => kind.length >= last.config.keysForProof);
+    const enough = enoughOfOneKind(signatures, last.config.keysForProof);
     const chosen = enough ?? (signatures.length ? await this.#collect(file, genesis, last, false) : []);
     return chosen.map((one) => encode({ 5: one }));
   }
@@ -237,7 +235,8 @@ class Prover {
     };
     const orderers = [...this.#chain.orderers];
     const needed = last.config.keysForProof;
-    const rules = { isEnough: () => valid.size >= needed };
+    // A mixture is not enough, or one member could remove the time by responding first without it.
+    const rules = { isEnough: () => Boolean(enoughOfOneKind([...valid.values()], needed)) };
     const results = [...(await gather(orderers, (orderer) => ask(orderer).catch(ordererFault), rules)).values()];
     if (valid.size >= needed) return [...valid.values()];
     // Neither an outage nor faulty members may force the disclosure of the block.
@@ -264,6 +263,16 @@ class Prover {
     }
     return Buffer.concat([...parts, encode({ 3: dataHashes, 5: first > start.number ? '' : block.previousHash })]);
   }
+}
+
+/**
+ * Returns the timed statements if they are enough, or else the untimed ones if those are.
+ * @param {Buffer[]} signatures @param {number} needed
+ */
+function enoughOfOneKind(signatures, needed) {
+  const timed = signatures.filter((one) => statementTime(new Message(one)));
+  const untimed = signatures.filter((one) => !timed.includes(one));
+  return [timed, untimed].find((kind) => kind.length >= needed);
 }
 
 exports.fetchProof = fetchProof;

@@ -36,6 +36,9 @@ test('proofs have the times of the SDK', () => {
     if (proven) {
       assert.equal(verify().orderedNoLaterThan.getTime(), proven.ordered_no_later_than, name);
       assert.equal(verify().isTimeBft, proven.is_time_bft, name);
+      if (!proven.is_bft) continue;
+      const strict = verifyProof(vector(`proofs/${name}.proof`), genesis, { requireBft: true });
+      assert.equal(Boolean(strict.orderedNoLaterThan), proven.is_time_bft, name);
     } else {
       assert.throws(verify, InvalidProofError, name);
     }

@@ -110,7 +110,8 @@ export type Proven = {
  *
  * `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `configHash` is the
  * config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
- * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient.
+ * hexadecimal digits. `requireBft` rejects a proof for which one orderer's key is sufficient, and removes a time
+ * that one orderer may have chosen.
  * @param {Uint8Array} proof
  * @param {Uint8Array | string} genesis
  * @param {{ requireBft?: boolean | undefined, configHash?: Uint8Array | string | undefined }} [options]

@@ -84,7 +84,8 @@ def verify_proof(
 
     `genesis` is the trusted genesis block, or a later trusted config block that the proof contains. `config_hash` is
     the config block at which the proof must end. Each is the content of the block, or its header hash as bytes or
-    hexadecimal digits. `require_bft` rejects a proof for which one orderer's key is sufficient.
+    hexadecimal digits. `require_bft` rejects a proof for which one orderer's key is sufficient, and removes a time
+    that one orderer may have chosen.
     """
     if not isinstance(proof, bytes) or not isinstance(genesis, bytes | str):
         raise TypeError("proof must be the bytes of the file, and genesis the bytes of the block or its hash")
@@ -96,6 +97,8 @@ def verify_proof(
         raise InvalidProofError(f"the proof is invalid: {error}") from error
     if require_bft and not proven.is_bft:
         raise InvalidProofError(NOT_BFT)
+    if require_bft and not proven.is_time_bft:
+        proven = replace(proven, ordered_no_later_than=None)
     if required not in (None, proven.config_hash):
         raise InvalidProofError(f"the proof ends at a config with the hash {proven.config_hash}, not {required}")
     if proven.lacks_orderer_role:

@@ -166,9 +166,7 @@ class _Prover:
     def _statements(self, file: Message, genesis: Block, last: VerifiedConfig) -> bytes:
         """Encodes enough valid signatures, all with a time or none. Empty if too few orderers can ever sign."""
         signatures = self._collect(file, genesis, last, accepts_time=True)
-        timed = [one for one in signatures if Message(one).number(3)]
-        untimed = [one for one in signatures if one not in timed]
-        enough = next((kind for kind in (timed, untimed) if len(kind) >= last.config.keys_for_proof), [])
+        enough = _enough_of_one_kind(signatures, last.config.keys_for_proof)
         if signatures and not enough:
             enough = self._collect(file, genesis, last, accepts_time=False)
         return b"".join(encode({5: one}) for one in enough)
@@ -196,8 +194,12 @@ class _Prover:
         def signatures(results: list[Response]) -> dict[bytes, bytes]:
             return {key: value for result in results if isinstance(result, dict) for key, value in result.items()}
 
+        def is_enough(results: list[Response]) -> bool:
+            # A mixture is not enough, or one member could remove the time by responding first without it.
+            return bool(_enough_of_one_kind(list(signatures(results).values()), needed))
+
         orderers = list(self._chain.orderers)
-        responses = gather_blocking(orderers, ask, is_enough=lambda results: len(signatures(results)) >= needed)
+        responses = gather_blocking(orderers, ask, is_enough=is_enough)
         results = list(responses.values())
         if len(valid := signatures(results)) >= needed:
             return list(valid.values())
@@ -220,3 +222,10 @@ class _Prover:
         others = b"".join(encode({4: entry}) for at, entry in enumerate(block.entries) if at != index)
         link = b"" if first > start.number else block.previous_hash
         return signed + encode({3: bytes(data_hashes)}) + others + encode({5: link})
+
+
+def _enough_of_one_kind(signatures: list[bytes], needed: int) -> list[bytes]:
+    """The timed statements if they are enough, or else the untimed ones, or else none."""
+    timed = [one for one in signatures if Message(one).number(3)]
+    untimed = [one for one in signatures if one not in timed]
+    return next((kind for kind in (timed, untimed) if len(kind) >= needed), [])

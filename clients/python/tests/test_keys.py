@@ -44,6 +44,9 @@ class KeysTest(unittest.TestCase):
                 millis = proven.ordered_no_later_than and round(proven.ordered_no_later_than.timestamp() * 1000)
                 self.assertEqual(millis, expected["ordered_no_later_than"])
                 self.assertEqual(proven.is_time_bft, expected["is_time_bft"])
+                if proven.is_bft:
+                    strict = verify_proof(*arguments, require_bft=True)
+                    self.assertEqual(bool(strict.ordered_no_later_than), proven.is_time_bft)
 
     def test_proofs_get_the_verdicts_of_the_sdk(self) -> None:
         cases = [one for one in json.loads((VECTORS / "proofs/cases.json").read_text()) if "keys-" in one["name"]]

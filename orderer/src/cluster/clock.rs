@@ -77,8 +77,10 @@ fn smallest_lead(sent: u64, read: u64, received: u64) -> Option<i64> {
 /// Returns the largest difference that a majority of the peers confirm, so that one peer with a wrong clock does not
 /// implicate the other nodes.
 pub(super) fn majority_lead(mut leads: Vec<i64>) -> Option<i64> {
-    leads.sort_unstable_by_key(|lead| lead.unsigned_abs());
-    leads.get(leads.len().checked_sub(1)? / 2).copied()
+    leads.sort_unstable();
+    let lower = *leads.get(leads.len().checked_sub(1)? / 2)?;
+    let upper = *leads.get(leads.len() / 2)?;
+    Some(0.clamp(lower, upper))
 }
 
 #[cfg(test)]
@@ -95,8 +97,9 @@ mod tests {
     fn only_a_majority_of_peers_implicates_this_node() {
         assert_eq!(majority_lead(vec![]), None);
         assert_eq!(majority_lead(vec![-900]), Some(-900));
-        assert_eq!(majority_lead(vec![-900, 1]), Some(1));
-        assert_eq!(majority_lead(vec![i64::MIN, 2, 1]), Some(2));
+        assert_eq!(majority_lead(vec![-900, -1]), Some(-1));
+        assert_eq!(majority_lead(vec![-5_000, 5_000]), Some(0));
+        assert_eq!(majority_lead(vec![i64::MIN, 2, 1]), Some(1));
         assert_eq!(majority_lead(vec![900, 1, 901]), Some(900));
     }
 }

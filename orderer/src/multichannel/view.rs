@@ -24,6 +24,8 @@ use crate::processor::Rules;
 
 /// How many configs a follower searches for an entry of its own, each in at most about 20 ms.
 const PAST_CONFIGS_MAX: usize = 64;
+/// How many blocks before an untimed last block are searched for a time at the start.
+const UNTIMED_BLOCKS_MAX: usize = 8;
 
 /// One channel's current config and blocks.
 #[derive(Debug)]
@@ -100,7 +102,7 @@ impl View {
             let found = bundle.channel_id().clone();
             return Err(ChannelError::OtherChannel { found });
         }
-        let time = stored_block_time(&newest.block, &bundle);
+        let time = newest.latest_time(&reader, &bundle);
         let view = Self::under(Arc::new(bundle), reader, node)?;
         view.note_block_time(time);
         Ok((view, newest))
@@ -195,7 +197,7 @@ impl View {
         Some(hash)
     }
 
-    /// Returns the time of the newest block that has one, among the ledger's last block at the start and all later ones.
+    /// Returns the time of the newest block that has one, among the ledger's last blocks at the start and all later ones.
     pub(super) fn newest_block_time(&self) -> Option<BlockTime> {
         *self.newest_block_time.lock()
     }
@@ -242,6 +244,17 @@ impl NewestBlock {
             last_config: block::last_config(&block)?,
             sealed,
             block,
+        })
+    }
+
+    /// Returns the time of this block, or else of a recent one since the last config, which is `config`.
+    fn latest_time(&self, reader: &BlockReader, config: &Bundle) -> Option<BlockTime> {
+        stored_block_time(&self.block, config).or_else(|| {
+            let earlier = (self.last_config.0..self.sealed.number().0).rev();
+            earlier
+                .take(UNTIMED_BLOCKS_MAX)
+                .map_while(|number| reader.get(BlockNumber(number)).ok()??.decode().ok())
+                .find_map(|block| stored_block_time(&block, config))
         })
     }
 }

@@ -136,6 +136,9 @@ impl BlockCopy {
         }
         let mut copy = Self::unread(path, Ok(file), first, configs)?;
         copy.read()?;
+        if copy.ends_in_zeros()? {
+            copy.file.set_len(copy.end).map_err(|source| copy.disk(source))?;
+        }
         Ok(copy)
     }
 
@@ -143,6 +146,9 @@ impl BlockCopy {
     pub fn verify(path: &Path, first: BlockNumber, configs: Vec<SealedBlock>) -> Result<Self, CopyError> {
         let copy = Self::read_only(path, first, configs)?;
         copy.check_complete()?;
+        if copy.ends_in_zeros()? {
+            return Err(copy.broken("it ends in zeros, which continuing the backup removes"));
+        }
         Ok(copy)
     }
 
@@ -295,6 +301,10 @@ impl BlockCopy {
         Ok(self.file.metadata().map_err(|source| self.disk(source))?.len())
     }
 
+    fn ends_in_zeros(&self) -> Result<bool, CopyError> {
+        Ok(self.tail.is_empty() && self.end < self.file_len()?)
+    }
+
     fn read(&mut self) -> Result<(), CopyError> {
         let len = self.file_len()?;
         let last = loop {
@@ -329,7 +339,7 @@ impl BlockCopy {
                 .map_or(0, |last| last + 1),
         );
         if tail.is_empty() {
-            return self.file.set_len(self.end).map_err(|source| self.disk(source));
+            return Ok(());
         }
         if let Record::Malformed = last {
             return Err(corrupt());

@@ -9,7 +9,7 @@ use bytes::Bytes;
 use futures::future::join_all;
 use parking_lot::Mutex;
 use protos::{BlockNumber, ChannelId, SealedBlock};
-use sdk::blocks::{BlockSource, FailoverStream, ReadError, ReadErrors, Timeouts, Tip};
+use sdk::blocks::{BlockSource, FailoverStream, OpenedBlock, ReadError, ReadErrors, Timeouts, Tip};
 use sdk::connection::ConnectError;
 use sdk::connection_file::ConnectionFileError;
 use sdk::deliver::{BlockReader, DeliverService, Position, Seek};
@@ -215,22 +215,34 @@ impl Source {
     }
 
     /// On a BFT channel, checks that no single node has forged `block` together with the config that verifies it.
-    pub(crate) async fn confirm(&self, block: &SealedBlock) -> Result<(), ConfirmError> {
+    /// Returns the verified copy, because the hash does not cover the signatures and their times.
+    pub(crate) async fn confirm(&self, block: &SealedBlock) -> Result<Option<OpenedBlock>, ConfirmError> {
         let Some(client) = self.client.lock().clone() else {
-            return Ok(());
+            return Ok(None);
         };
         let _permit = self.fetches.acquire().await;
         let compare = async {
             let Some(mut blocks) = client.bft_blocks(block.number().0).await? else {
-                return Ok(());
+                return Ok(None);
             };
+            let mut signers = blocks.signers();
             let verified = blocks.next().await?;
             let same = verified.filter(|verified| verified.hash() == block.hash());
-            same.map(drop).ok_or(ConfirmError::Forged)
+            let same = [same.ok_or(ConfirmError::Forged)?];
+            Ok(signers.open_without_signers(&same).await?.pop())
         };
         timeout(BLOCK_TIMEOUT, compare)
             .await
             .unwrap_or(Err(ConfirmError::Timeout))
+    }
+
+    /// Returns the newest config block, if the client can verify it.
+    pub(crate) async fn verified_config_block(&self) -> Result<Option<SealedBlock>, ConfirmError> {
+        let Some(client) = self.client.lock().clone() else {
+            return Ok(None);
+        };
+        let block = timeout(BLOCK_TIMEOUT, client.verified_config_block()).await;
+        Ok(block.map_err(|_| ConfirmError::Timeout)??)
     }
 
     pub(crate) async fn proof(&self, number: u64, index: usize) -> Result<Proof, Refusal> {

@@ -5,7 +5,7 @@ use std::collections::BTreeSet;
 use super::Boundary;
 
 /// The search gives up once it has found this many blocks without a time between its bounds, and none beside them.
-const UNTIMED_MAX: usize = 32;
+pub(super) const UNTIMED_MAX: usize = 32;
 
 pub(super) struct Search {
     date: u64,
@@ -18,11 +18,11 @@ pub(super) struct Search {
 }
 
 impl Search {
-    pub(super) fn new(date: u64, height: u64) -> Self {
+    pub(super) fn new(date: u64, before: u64, after: u64) -> Self {
         Self {
             date,
-            before: 0,
-            after: height,
+            before,
+            after,
             untimed: BTreeSet::new(),
         }
     }
@@ -67,7 +67,7 @@ mod tests {
 
     /// Returns the boundary, and the number of reads.
     fn find(date: u64, height: u64, time: impl Fn(u64) -> Option<u64>) -> (Boundary, usize) {
-        let (mut search, mut reads) = (Search::new(date, height), 0);
+        let (mut search, mut reads) = (Search::new(date, 0, height), 0);
         while let Some(block) = search.next_block() {
             search.record(block, time(block));
             reads += 1;

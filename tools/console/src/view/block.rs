@@ -8,9 +8,9 @@ use configtx::block_verify::{verify_content, verify_link, verify_signatures};
 use configtx::policy::SignedData;
 use configtx::{Bundle, bft};
 use prost::Message as _;
-use protos::SealedBlock;
 use protos::block::{self, SLOT_SIGNATURES};
 use protos::wire::common::{Block, BlockHeader, IdentifierHeader, MetadataSignature, SignatureHeader};
+use protos::{BlockTime, SealedBlock};
 use sdk::verify::keys_for_block;
 use serde::Serialize;
 use transaction_index::BlockSummary;
@@ -99,8 +99,11 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
         Ok(Some((_, (_, config)))) => Some(&**config),
         _ => None,
     };
-    let (link, signed) = match &before {
-        Ok(None) => first_block(),
+    let (link, (signed, ordered_at)) = match &before {
+        Ok(None) => {
+            let (link, signed) = first_block();
+            (link, (signed, None))
+        }
         Ok(Some((previous, config))) => (
             match verify_link(previous.header(), &block) {
                 Ok(()) => Check::passes(format!("Previous hash matches block {}.", number - 1)),
@@ -113,7 +116,7 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
                 "Not verified because the previous block is unavailable: {}",
                 refusal.error
             );
-            (Check::fails(text.clone()), Check::fails(text))
+            (Check::fails(text.clone()), (Check::fails(text), None))
         }
     };
     let config_change = if summary.is_config {
@@ -132,10 +135,7 @@ pub(crate) async fn block(app: &App, number: u64) -> Result<BlockView, Refusal> 
     let EnvelopePage { items, more } = page(app, &sealed, 0).await?;
     Ok(BlockView {
         line: BlockLine::from(&summary),
-        ordered_at: config
-            .filter(|_| signed.ok)
-            .and_then(|config| block_time(&block, config))
-            .map(format_time),
+        ordered_at: ordered_at.map(format_time),
         link,
         data: match verify_content(&block) {
             Ok(()) => Check::passes("Data hash matches."),
@@ -156,17 +156,28 @@ fn first_block() -> (Check, Check) {
     )
 }
 
-async fn check_signatures(app: &App, sealed: &SealedBlock, block: &Block, (at, config): &ConfigAt) -> Check {
+/// Also returns the time that the signatures prove.
+async fn check_signatures(
+    app: &App,
+    sealed: &SealedBlock,
+    block: &Block,
+    (at, config): &ConfigAt,
+) -> (Check, Option<BlockTime>) {
     if let Err(error) = verify_signatures(block, config) {
-        return Check::fails(sentence(error));
+        return (Check::fails(sentence(error)), None);
     }
-    match app.source.confirm(sealed).await {
-        Ok(()) if keys_for_block(config) == 1 => Check::passes(format!(
-            "Signatures satisfy the policy of config block {at}. One orderer's key is enough to sign such a block."
-        )),
-        Ok(()) => Check::passes(format!("Signatures satisfy the policy of config block {at}.")),
-        Err(error) => Check::fails(sentence(error)),
-    }
+    let (keys, time) = match app.source.confirm(sealed).await {
+        Ok(Some(verified)) => (verified.config().map_or(1, keys_for_block), verified.time()),
+        Ok(None) => (keys_for_block(config), block_time(block, config)),
+        Err(error) => return (Check::fails(sentence(error)), None),
+    };
+    let caveat = if keys == 1 {
+        " One orderer's key is enough to sign such a block."
+    } else {
+        ""
+    };
+    let text = format!("Signatures satisfy the policy of config block {at}.{caveat}");
+    (Check::passes(text), time)
 }
 
 /// Formats an error as a sentence.

@@ -16,8 +16,13 @@ pub(super) async fn first_block(app: &App, date: &Date, height: u64) -> Result<u
         }
     };
     let (genesis, newest) = (app.block(0).await?, app.block(height.saturating_sub(1)).await?);
+    app.source.confirm(&genesis).await.map_err(Refusal::unreadable)?;
+    let current = app.source.verified_config_block().await;
     let timeline = Timeline::open(read, &genesis, &newest).await;
     let timeline = timeline.map_err(Refusal::unreadable)?;
+    if let Some(current) = current.map_err(Refusal::unreadable)? {
+        timeline.require_config(&current).map_err(Refusal::unreadable)?;
+    }
     match timeline.find(date.start).await.map_err(Refusal::unreadable)? {
         Boundary::Before(number) if number < height => Ok(number),
         Boundary::Before(_) => Err(Refusal::not_found(
@@ -26,7 +31,7 @@ pub(super) async fn first_block(app: &App, date: &Date, height: u64) -> Result<u
         )),
         Boundary::Uncertain { first, last } => Err(Refusal::not_found(
             format!(
-                "{date} lies within blocks {first} to {last}, whose times are unknown or which are pruned"
+                "{date} lies within blocks {first} to {last}, whose times are unknown, ahead or out of order, or which are pruned"
             ),
             "enter a block number",
         )),

@@ -8,7 +8,7 @@ use client::timeline::{Timeline, format_time};
 use protos::{BlockNumber, SealedBlock};
 use sdk::blocks::Signers;
 
-use super::range::{End, EndBlock, From, Range, Span};
+use super::range::{End, EndBlock, From, Range, Span, warn_of_one_key};
 use super::{Args, Check, Printer, check_save};
 use crate::Failure;
 use crate::verify::genesis_hash;
@@ -40,6 +40,9 @@ impl Args {
         cli::note!("{name} is complete up to block {number} and {time}; that block has the hash {hash}");
         let span = range.resolve(number, range.find_dates(&timeline).await?);
         let (first, last) = (span.first, self.last_in_file(&span, number, path)?);
+        if !range.has_date() && timeline.is_dated_by_one_key(last.0) {
+            warn_of_one_key();
+        }
         check_save(self.save.as_deref(), first, Some(last))?;
         let mut printer = Printer {
             format: self.chosen_format(),
@@ -47,6 +50,7 @@ impl Args {
             signers: Signers::offline(timeline.config_before(first.0)),
             is_verified: true,
             timeout: None,
+            pending_start: None,
         };
         for number in first.0..=last.0 {
             printer.print(copy.block(BlockNumber(number))?.as_slice()).await?;

@@ -128,13 +128,9 @@ impl Check {
         !matches!(self.state, State::Off)
     }
 
-    /// Returns the number of leading blocks that may be printed, but not saved. The next one needs [`next`](Self::next).
+    /// Returns the number of leading blocks that pass [`next`](Self::next).
     pub(super) fn run(&mut self, blocks: &[SealedBlock]) -> usize {
-        match &mut self.state {
-            State::Off | State::BySource => blocks.len(),
-            State::Running(verifier) => verifier.check_run(blocks),
-            State::Waiting(_) => 0,
-        }
+        blocks.iter().take_while(|block| self.next(block).is_ok()).count()
     }
 
     pub(super) fn next(&mut self, block: &SealedBlock) -> Result<(), Failure> {

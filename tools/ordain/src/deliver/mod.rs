@@ -13,7 +13,7 @@ use clap::ValueEnum;
 use client::timeline::Timeline;
 use input::escape;
 use protos::{BlockNumber, SealedBlock};
-use sdk::blocks::{BlockSource, Signers};
+use sdk::blocks::{BlockSource, OpenedBlock, Signers};
 use sdk::deliver::{BlockReader, DeliverError, DeliverService, Position, Seek};
 
 use crate::arguments::duration;
@@ -29,8 +29,8 @@ use source::Source;
 /// Read the blocks of a channel, and verify them.
 ///
 /// Verifies each block's link to its predecessor, its data hash and its orderer signatures against the config active at
-/// that block, starting from the genesis block if the connection file specifies one. Without --save, the last of several
-/// linked blocks provides the signatures for all, but a block's time needs its own. If no node has a valid copy of a block, the command exits with status 1.
+/// that block, starting from the genesis block if the connection file specifies one. If no node has a valid copy of a
+/// block, the command exits with status 1.
 ///
 /// An envelope's organisation is shown only if one of its valid members has signed the envelope.
 ///
@@ -127,7 +127,7 @@ impl Args {
         let targets = crate::connect::targets(&file).await?;
         let nodes = BlockSource::new(&targets, signer, DeliverService::Orderer);
         let mut reached = choose(&nodes).await?;
-        if range.may_end_at_newest() {
+        if range.may_end_at_newest() || range.has_date() {
             reached = reached.confirm(&nodes, &file).await;
         }
         let mut wait = Wait::at_most(self.timeout);
@@ -154,8 +154,7 @@ impl Args {
             wait.until(&response, on_any_node(&nodes, find)).await??;
         }
         let block_wait = Wait::at_most(self.timeout);
-        let saves = self.save.is_some();
-        let mut source = Source::open(&file, &reached, first, genesis.is_some(), saves, block_wait).await?;
+        let mut source = Source::open(&file, &reached, first, genesis.is_some(), block_wait).await?;
         let mut check = if self.no_verify {
             Check::none()
         } else if source.is_verified {
@@ -170,6 +169,7 @@ impl Args {
             signers: source.signers(),
             is_verified: check.is_on(),
             timeout: self.timeout,
+            pending_start: span.pending_start,
         };
         let is_wanted = |number| last.is_none_or(|last| number <= last);
         let mut due = first;
@@ -178,7 +178,7 @@ impl Args {
             blocks.retain(|block| is_wanted(block.number()));
             let mut rest = &mut blocks[..];
             while !rest.is_empty() {
-                let run = if saves { 0 } else { check.run(rest) };
+                let run = check.run(rest);
                 if run == 0
                     && let Err(failure) = check.next(&rest[0])
                 {
@@ -241,6 +241,8 @@ struct Printer {
     signers: Signers,
     is_verified: bool,
     timeout: Option<Duration>,
+    /// Leading blocks before this time in milliseconds are skipped.
+    pending_start: Option<u64>,
 }
 
 impl Printer {
@@ -252,6 +254,10 @@ impl Printer {
             }
         };
         let opened = Wait::at_most(self.timeout).until("the config", opening).await??;
+        let opened = self.since_start(&opened)?;
+        if opened.is_empty() {
+            return Ok(());
+        }
         let lines = opened.iter().map(|block| match self.format {
             Format::Blocks => Ok(show::head(block, self.is_verified)),
             Format::Table => Ok(show::table(block, self.is_verified)),
@@ -260,7 +266,23 @@ impl Printer {
         });
         let lines = lines.collect::<Result<Vec<_>, _>>()?;
         output::bytes((lines.join("\n") + "\n").as_bytes())?;
-        blocks.iter().try_for_each(|block| self.save(block))
+        opened.iter().try_for_each(|opened| self.save(&opened.block))
+    }
+
+    /// Skips the blocks before the start date, which the node that was searched has lacked or withheld.
+    fn since_start<'a>(&mut self, mut blocks: &'a [OpenedBlock]) -> Result<&'a [OpenedBlock], Failure> {
+        while let Some((start, (first, later))) = self.pending_start.zip(blocks.split_first()) {
+            match first.time() {
+                Some(time) if time.millis() < start => blocks = later,
+                Some(_) => self.pending_start = None,
+                None => {
+                    let number = first.block.number();
+                    let cause = format!("the boundary of --from is uncertain: block {number} has no time");
+                    return Err(Failure::new(cause).hint(format!("pass --from {number} to include it")));
+                }
+            }
+        }
+        Ok(blocks)
     }
 
     fn save(&self, block: &SealedBlock) -> Result<(), Failure> {

@@ -3,10 +3,10 @@
 use std::str::FromStr;
 use std::time::SystemTime;
 
-use client::timeline::{Boundary, Date, Timeline};
+use client::timeline::{Boundary, Date, Timeline, format_time};
 use protos::{BlockNumber, BlockTime, SealedBlock};
 
-use crate::Failure;
+use crate::{Failure, output};
 
 #[derive(Clone, Debug, PartialEq, Eq)]
 pub(super) enum From {
@@ -72,6 +72,8 @@ pub(super) struct Dates {
 pub(super) struct Span {
     pub(super) first: BlockNumber,
     pub(super) end: End,
+    /// The start date in milliseconds, if the source has no block since then, so that `first` may still precede it.
+    pub(super) pending_start: Option<u64>,
 }
 
 #[derive(Clone, Copy)]
@@ -134,6 +136,14 @@ impl Range {
         }
         if let Some(EndBlock::Date(date)) = &self.to {
             dates.end = certain(timeline.find(date.end).await?, "--to", date)?;
+            if let Some(time) = timeline.time(dates.end).await? {
+                let (number, time) = (dates.end, format_time(time));
+                cli::note!("the range ends before block {number}, which is dated {time}");
+            }
+        }
+        let beside = [dates.start, dates.end].map(|after| [after.saturating_sub(1), after]);
+        if (beside.as_flattened().iter()).any(|number| timeline.is_dated_by_one_key(*number)) {
+            warn_of_one_key();
         }
         Ok(dates)
     }
@@ -155,8 +165,23 @@ impl Range {
             }
             Some(EndBlock::Newest | EndBlock::Date(_)) => End::Newest(newest),
         };
-        Span { first, end }
+        let pending_start = match &self.from {
+            From::Date(date) if first > newest => Some(date.start),
+            _ => None,
+        };
+        Span {
+            first,
+            end,
+            pending_start,
+        }
     }
+}
+
+pub(super) fn warn_of_one_key() {
+    output::warn(&[
+        "one orderer's key is enough to move the ends of this range; compare it with a second member's"
+            .to_owned(),
+    ]);
 }
 
 fn is_future(date: &Date) -> bool {
@@ -170,7 +195,7 @@ fn certain(boundary: Boundary, option: &str, date: &Date) -> Result<u64, Failure
             let safe = if option == "--from" { first } else { last };
             Err(Failure::new(format!(
                 "the boundary of {option} {date} is uncertain: it lies within blocks {first} to {last}, whose \
-                 times are unknown or which are pruned"
+                 times are unknown, ahead or out of order, or which are pruned"
             ))
             .hint(format!("pass {option} {safe} to include all of these blocks")))
         }

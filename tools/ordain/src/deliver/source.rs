@@ -33,7 +33,6 @@ impl Source {
         reached: &ConnectedOrderer,
         first: BlockNumber,
         uses_genesis: bool,
-        saves_blocks: bool,
         mut wait: Wait,
     ) -> Result<Self, Failure> {
         let mut file = file.clone();
@@ -44,9 +43,6 @@ impl Source {
             if is_unverifiable && !uses_genesis {
                 (file.genesis, is_unverifiable) = (None, false);
                 client = client_at(&file, reached).await?;
-            }
-            if !saves_blocks {
-                client = client.discarding_blocks();
             }
             if let Some(blocks) = client.bft_blocks(first.0).await? {
                 return Ok((blocks, true));

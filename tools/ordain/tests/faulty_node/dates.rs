@@ -1,5 +1,6 @@
 //! Reads ranges of dates from nodes and from backups (`docs/spec/time.md` §5).
 
+use protos::wire::orderer::ConsensusType;
 use serde_json::Value;
 
 use super::*;
@@ -136,4 +137,119 @@ async fn truncated_backup_cannot_pass_for_a_whole_range() {
     bytes[time + 7] ^= 1;
     fs::write(folder.join("all.blocks"), bytes).unwrap();
     network.assert_refuses(BACKUP, 1, "invalid signatures on block 6");
+}
+
+/// Appends one block for each of these times.
+fn with_times(mut chain: SignedChain, times: &[u64]) -> SignedChain {
+    for time in times {
+        chain.times = [*time; 4];
+        chain = chain.with_data(1, "entry");
+    }
+    chain
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn redated_raft_blocks_cannot_hide_a_bft_range() {
+    let network = Network::start().await;
+    let raft = with_days(network.raft.clone(), 20..=25, None);
+    network.serve_and_back_up(&with_days(raft.migrated(), 2..=4, None));
+    for source in [NODES, BACKUP] {
+        let range = format!("{source} --from 1970-01-03 --to 1970-01-03");
+        assert_eq!(network.numbers(&range), [16, 17]);
+        let notes = stderr(&ordain(network.folder.path(), &format!("deliver {range}")));
+        assert!(!notes.contains("one orderer's key"), "{notes}");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn range_that_rests_on_one_key_says_so() {
+    let network = Network::start().await;
+    network.serve_and_back_up(&with_days(network.raft.clone(), 1..=3, None));
+    let notes = |range| {
+        stderr(&ordain(
+            network.folder.path(),
+            &format!("deliver {BACKUP} {range}"),
+        ))
+    };
+    assert!(notes("--to newest").contains("one orderer's key"));
+    let dated = notes("--to 1970-01-02");
+    assert!(dated.contains("one orderer's key"), "{dated}");
+    assert!(
+        dated.contains("before block 5, which is dated 1970-01-03T12:00"),
+        "{dated}"
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn block_from_the_future_does_not_end_a_range() {
+    let network = Network::start().await;
+    network.serve_and_back_up(&with_days(network.raft.clone(), [1, 400_000], None));
+    for source in [NODES, BACKUP] {
+        network.assert_refuses(&format!("{source} --to 1970-01-31"), 1, "within blocks 3 to 4");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn bft_times_that_decrease_across_a_date_are_refused() {
+    let network = Network::start().await;
+    let day = DAY_MILLIS;
+    let times = [1, day + 700, day - 100, day - 700, day + 900, 2 * day];
+    network.serve_and_back_up(&with_times(network.raft.bft_from_genesis(), &times));
+    for source in [NODES, BACKUP] {
+        network.assert_refuses(&format!("{source} --to 1970-01-01"), 1, "within blocks 2 to 4");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn lagging_node_does_not_start_a_range_before_its_date() {
+    let network = Network::start().await;
+    let chain = with_days(network.raft.bft_from_genesis(), 1..=4, None);
+    network.serve(&chain.blocks[..3], &chain.blocks);
+    assert_eq!(
+        network.numbers(&format!("{NODES} --from 1970-01-04 --to 8")),
+        [7, 8]
+    );
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn node_cannot_blank_times_by_removing_signatures() {
+    let network = Network::start().await;
+    for chain in [network.raft.clone(), network.raft.bft_from_genesis()] {
+        let chain = with_days(chain, 1..=3, None);
+        network.serve(&SignedChain::without_signatures(&chain.blocks, 3), &chain.blocks);
+        assert_eq!(network.delivered(NODES)[3]["time"], "1970-01-02T12:00:00.000Z");
+    }
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn backup_that_ends_in_zeros_is_read() {
+    let network = Network::start().await;
+    network.serve_and_back_up(&with_days(network.raft.clone(), [1], None));
+    let path = network.folder.path().join("all.blocks");
+    fs::write(&path, [fs::read(&path).unwrap(), vec![0; 100]].concat()).unwrap();
+    assert_eq!(network.numbers(BACKUP), [0, 1, 2]);
+}
+
+fn set_maintenance(chain: &mut SignedChain, is_on: bool) {
+    chain.update(|config| {
+        let groups = &mut config.channel_group.as_mut().unwrap().groups;
+        let values = &mut groups.get_mut("Orderer").unwrap().values;
+        let value = &mut values.get_mut("ConsensusType").unwrap().value;
+        let mut consensus = ConsensusType::decode(value.clone()).unwrap();
+        consensus.state = is_on.into();
+        *value = consensus.encode_to_vec().into();
+    });
+}
+
+#[tokio::test(flavor = "multi_thread")]
+async fn minute_that_repeats_after_a_reset_is_not_cut_short() {
+    let network = Network::start().await;
+    let at = |seconds: u64| DAY_MILLIS + seconds * 1_000;
+    let mut chain = with_times(network.raft.clone(), &[0, 10, 20, 40, 45, 50, 55, 300].map(at));
+    set_maintenance(&mut chain, true);
+    chain.times = [at(0); 4];
+    set_maintenance(&mut chain, false);
+    network.serve_and_back_up(&with_times(chain, &[20, 40].map(at)));
+    let numbers = network.numbers(&format!("{BACKUP} --to 1970-01-02T00:00:30"));
+    assert_eq!(numbers.last(), Some(&11));
 }

@@ -63,6 +63,11 @@ impl OpenedBlock {
         }
     }
 
+    /// Returns the config before the block, if it is known.
+    pub fn config(&self) -> Option<&Bundle> {
+        self.config.as_deref()
+    }
+
     /// Verifies the block's signatures, and returns the time that they prove.
     pub fn time(&self) -> Option<BlockTime> {
         block_time(&self.block.decode().ok()?, self.config.as_ref()?)

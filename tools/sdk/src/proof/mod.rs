@@ -72,9 +72,10 @@ pub struct Proven {
 }
 
 impl Proven {
-    /// Rejects a proof for which one orderer's key is sufficient.
-    pub fn require_bft(self) -> Result<Self, ProofError> {
+    /// Rejects a proof for which one orderer's key is sufficient, and removes a time that one orderer may have chosen.
+    pub fn require_bft(mut self) -> Result<Self, ProofError> {
         if self.is_bft {
+            self.ordered_no_later_than = self.ordered_no_later_than.filter(|_| self.is_time_bft);
             Ok(self)
         } else {
             Err(ProofError::NotBft)

@@ -75,7 +75,9 @@ impl Channel {
                     errors.push(format!("; {address}: {error}"));
                 }
             }
-            if signatures.len() >= needed {
+            // A mixture is not enough, or one member could remove the time by responding first without it.
+            let timed = signatures.iter().filter_map(Signature::time).count();
+            if timed.max(signatures.len() - timed) >= needed {
                 deadline = deadline.min(Instant::now() + GRACE);
             }
         }

@@ -94,3 +94,23 @@ fn timed_statement_beside_an_untimed_one_is_malformed() {
         Err(ProofError::Malformed)
     );
 }
+
+/// One Raft key can give the migration's config any number, and so place it before a Raft block.
+#[test]
+fn time_under_a_config_that_one_key_has_signed_is_not_bft() {
+    let file = timed(&with(raft(1).migrated(), hello()), &[NOON; 2]);
+    let proven = verify(&file.to_bytes(), &genesis(&file)).unwrap();
+    assert!(proven.is_bft && !proven.is_time_bft);
+}
+
+#[test]
+fn requiring_bft_removes_a_time_that_one_orderer_may_have_chosen() {
+    for (chain, expected) in [(bft(), Some(NOON)), (with(raft(1), hello()).migrated(), None)] {
+        let file = timed(&chain, &[NOON; 2]);
+        let proven = verify(&file.to_bytes(), &genesis(&file)).unwrap();
+        assert_eq!(
+            proven.require_bft().unwrap().ordered_no_later_than.map(millis),
+            expected
+        );
+    }
+}
