@@ -160,7 +160,7 @@ impl Acknowledged {
         held.map(|(_, one)| one.identity.clone()).collect()
     }
 
-    /// Records that a node has sent a copy which its leader cannot match with the others.
+    /// Records that a leader has received a copy that it cannot match with the others.
     pub fn may_be_repeated(&mut self, entry: &Bytes) {
         *self.sent.entry(identity(entry)).or_default() += 1;
     }

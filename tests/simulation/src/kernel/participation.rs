@@ -72,14 +72,16 @@ impl<P: Protocol> World<P> {
             handicap,
             Handicap::CannotSendToLeader | Handicap::CannotReceiveFromLeader
         );
-        let current = self.await_leader(&others, if is_one_link { members } else { &others })?;
-        if current == faulty {
+        // A member that has caught up from the leader's log needs no fetch, and may win an election.
+        let may_lead = handicap != Handicap::CannotSend;
+        let current = self.await_leader(&others, if may_lead { members } else { &others })?;
+        if current == faulty && is_one_link {
             // The two ends of the link have swapped their roles.
             self.rely_on_reports(members, current, leader)
                 .map_err(|violation| {
                     format!("participation: leader {faulty} has {handicap:?}; {violation}")
                 })?;
-        } else if current == leader || !is_one_link {
+        } else if current == leader || (!is_one_link && current != faulty) {
             // The other members of a BFT channel pass envelopes on to the leader.
             let is_unheard = handicap == Handicap::CannotSend
                 || (handicap == Handicap::CannotSendToLeader && !P::BYZANTINE);

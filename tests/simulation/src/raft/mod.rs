@@ -215,8 +215,8 @@ impl Protocol for Raft {
         if world.nodes[run.node].state.is_previous_release {
             message = transport::for_previous_release(message);
         }
-        if let ClusterMessage::Submit { envelope, .. } = &message {
-            world.invariants.acknowledged.may_hold(run.node, envelope.entry());
+        if let ClusterMessage::Submit { envelope, mark, .. } = &message {
+            world.record_copy(from, run.node, envelope.entry(), *mark);
         }
         match world.authenticate(run.node, from) {
             Some(from) => world.step(run, Event::Received { from, message }),

@@ -41,12 +41,6 @@ impl World<Raft> {
         } else {
             message.clone()
         };
-        if let ClusterMessage::Submit { envelope, mark, .. } = &message
-            && mark.is_none_or(|mark| self.is_held_for_previous_release(run.node, mark))
-        {
-            // A leader of the previous release cannot match this copy with the others (ADR 016).
-            self.invariants.acknowledged.may_be_repeated(envelope.entry());
-        }
         if self.protocol.options.has_tight_limits {
             message = pass_through_stream(message).map_err(|error| {
                 format!("node {receiver} refuses a message of node {}: {error}", run.node)
@@ -59,9 +53,16 @@ impl World<Raft> {
         Ok(())
     }
 
-    fn is_held_for_previous_release(&self, sender: usize, mark: ForwardMark) -> bool {
-        let owner = self.protocol.owners.get(&mark.key.incarnation);
-        mark.copy.is_none() && owner.is_some_and(|owner| *owner != sender)
+    /// A leader of the previous release cannot match a copy without a key, or a holder's copy, with the others (ADR 016).
+    pub(super) fn record_copy(&mut self, from: usize, to: usize, entry: &Bytes, mark: Option<ForwardMark>) {
+        let is_held = |mark: ForwardMark| {
+            let owner = self.protocol.owners.get(&mark.key.incarnation);
+            owner.is_some_and(|owner| *owner != from)
+        };
+        if mark.is_none_or(|mark| mark.copy.is_none() && is_held(mark)) {
+            self.invariants.acknowledged.may_be_repeated(entry);
+        }
+        self.invariants.acknowledged.may_hold(to, entry);
     }
 
     /// Returns the TLS certificate that a node presents.
