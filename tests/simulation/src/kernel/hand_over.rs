@@ -56,6 +56,11 @@ impl<P: Protocol> World<P> {
         Ok(())
     }
 
+    /// Whether a consenter has accepted a former member's copy of `entry`, and has not reported its outcome.
+    pub fn is_being_handed_over(&self, entry: &Bytes) -> bool {
+        self.handed_over.values().any(|(copy, _)| copy.entry == entry)
+    }
+
     pub(super) fn node_that_hands_over(&self) -> Option<usize> {
         (0..P::NODES).find(|node| self.hand_over_time(*node).is_some())
     }

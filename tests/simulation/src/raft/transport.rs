@@ -53,13 +53,14 @@ impl World<Raft> {
         Ok(())
     }
 
-    /// A leader of the previous release cannot match a copy without a key, or a holder's copy, with the others (ADR 016).
+    /// The previous release's protocol cannot match a copy without a key, a holder's copy or a hand-over with the others.
     pub(super) fn record_copy(&mut self, from: usize, to: usize, entry: &Bytes, mark: Option<ForwardMark>) {
         let is_held = |mark: ForwardMark| {
             let owner = self.protocol.owners.get(&mark.key.incarnation);
             owner.is_some_and(|owner| *owner != from)
         };
-        if mark.is_none_or(|mark| mark.copy.is_none() && is_held(mark)) {
+        if mark.is_none_or(|mark| mark.copy.is_none() && (is_held(mark) || self.is_being_handed_over(entry)))
+        {
             self.invariants.acknowledged.may_be_repeated(entry);
         }
         self.invariants.acknowledged.may_hold(to, entry);
