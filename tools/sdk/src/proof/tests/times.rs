@@ -25,7 +25,10 @@ pub(super) fn millis(time: SystemTime) -> u64 {
 
 /// Consenters 1, 2 and so on state these times.
 fn timed(chain: &SignedChain, times: &[u64]) -> ProofFile {
-    let mut file = stated(chain, &[]);
+    with_times(stated(chain, &[]), times)
+}
+
+fn with_times(mut file: ProofFile, times: &[u64]) -> ProofFile {
     let last = VerifiedConfig::trusted(file.configs.last().unwrap()).unwrap();
     let untimed = statement(&file, &genesis(&file), &last);
     let signatures = (1..).map(consenter).zip(times).map(|(signer, millis)| {
@@ -98,7 +101,9 @@ fn timed_statement_beside_an_untimed_one_is_malformed() {
 /// One Raft key can give the migration's config any number, and so place it before a Raft block.
 #[test]
 fn time_under_a_config_that_one_key_has_signed_is_not_bft() {
-    let file = timed(&with(raft(1).migrated(), hello()), &[NOON; 2]);
+    let mut file = stated(&with(raft(1).migrated(), hello()), &[]);
+    (file.block, file.entry) = (2, hello());
+    let file = with_times(file, &[NOON; 2]);
     let proven = verify(&file.to_bytes(), &genesis(&file)).unwrap();
     assert!(proven.is_bft && !proven.is_time_bft);
 }
