@@ -52,7 +52,7 @@ impl RaftCore {
         }
         if forwards_held {
             self.held.forward(route, &self.active, |forwarder, route, queue| {
-                forwarder.forward(route, queue, ctx)
+                forwarder.forward(route, queue, ctx);
             });
         }
     }
@@ -84,7 +84,7 @@ impl RaftCore {
         if let Some(route) = &mut route.filter(|route| route.to == to) {
             self.forwarding.retransmit(route, &mut self.pending, ctx);
             self.held.forward(route, &self.active, |forwarder, route, queue| {
-                forwarder.retransmit(route, queue, ctx)
+                forwarder.retransmit(route, queue, ctx);
             });
         }
     }

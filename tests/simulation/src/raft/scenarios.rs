@@ -351,6 +351,15 @@ impl World<Raft> {
         if let Some(node) = (0..NODES).find(has_pending) {
             return Some(format!("node {node} has pending envelopes"));
         }
+        // An envelope leaves the queue when its block is committed, which is before the block is written.
+        let is_writing = |node: &usize| {
+            self.member_of(*node).is_some_and(|member| {
+                !member.state.queued_blocks.is_empty() || !member.state.unsynced_blocks.is_empty()
+            })
+        };
+        if let Some(node) = (0..NODES).find(is_writing) {
+            return Some(format!("node {node} is writing a block"));
+        }
         let lost = self.protocol.lost_logs.keys().next();
         lost.map(|node| format!("node {node} has lost its log and is not replaced"))
     }

@@ -35,7 +35,7 @@ impl PendingQueue {
         assert!(ends.iter().all(|end| *end <= self.end()));
         match &self.held_keys {
             Some(keys) => {
-                assert!(keys.len() == self.count && self.iter().all(|(_, one)| keys.contains(&one.key)))
+                assert!(keys.len() == self.count && self.iter().all(|(_, one)| keys.contains(&one.key)));
             }
             None => assert!(
                 self.iter()
