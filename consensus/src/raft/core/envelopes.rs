@@ -118,7 +118,7 @@ impl RaftCore {
         let search = to_hold.map(|copy| self.search(from, &submission, mark.key, copy));
         let view = view!(self);
         let may_take = match search {
-            Some(search) => search != Search::Unknown && self.held.has_capacity(view, from),
+            Some(search) => search != Search::Unknown && self.held.has_capacity(view, from, submission.kind),
             None => self.leads(),
         };
         let has_capacity = !self.leads() || self.leadership.has_capacity(view, from);

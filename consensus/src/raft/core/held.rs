@@ -12,7 +12,7 @@ use super::context::{StepContext, View};
 use super::forwarding::{Forwarder, Route};
 use super::pending::{Arrival, PendingQueue};
 use super::software::{PeerSoftware, Software};
-use crate::chain::Submission;
+use crate::chain::{Submission, SubmissionKind};
 use crate::raft::wire;
 use crate::saving::Exits;
 use crate::transport::{ForwardKey, MessageKind};
@@ -84,9 +84,15 @@ impl HeldEnvelopes {
         self.0.values().map(|queue| queue.envelopes.len()).sum()
     }
 
-    pub(super) fn has_capacity(&self, view: View<'_>, owner: ConsenterId) -> bool {
-        let queue = self.0.get(&owner);
-        queue.is_none_or(|queue| queue.envelopes.bytes() < view.forwarded_bytes_max())
+    /// Postponed envelopes take no capacity from a config update, because only an update ends their wait.
+    pub(super) fn has_capacity(&self, view: View<'_>, owner: ConsenterId, kind: SubmissionKind) -> bool {
+        self.0.get(&owner).is_none_or(|HeldQueue { envelopes, .. }| {
+            let bytes = match kind {
+                SubmissionKind::Normal => envelopes.bytes(),
+                SubmissionKind::Config => envelopes.bytes() - envelopes.postponed_bytes(),
+            };
+            bytes < view.forwarded_bytes_max()
+        })
     }
 
     /// `own` is this member's queue.

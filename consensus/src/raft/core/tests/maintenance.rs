@@ -152,6 +152,22 @@ fn leader_keeps_envelopes_that_exceed_the_limit_of_their_queues() {
 }
 
 #[test]
+fn full_held_queue_admits_the_update_that_ends_maintenance() {
+    let mut world = World::with_members(&[1, 2, 3]);
+    (world.limits.pending_bytes, world.preferred_bytes) = (1, 10_000);
+    (world.maintenance, world.needs_save) = (1..2, true);
+    world.start_all();
+    let (leader, follower) = (world.elect(), world.follower());
+    world.tick(ELECTION);
+    world.reconfigure(leader, consenters(&[1, 2, 3]), "on");
+    world.submit_as(follower, normal("large", 500_000, 0));
+    world.tick(1);
+    update(&mut world, follower, "off");
+    world.tick(ELECTION);
+    assert_eq!(ordered(&world, leader), ["large"]);
+}
+
+#[test]
 fn full_queue_admits_the_update_that_ends_maintenance() {
     let mut world = World::with_members(&[1, 2, 3]);
     world.limits.pending_bytes = 1;
